@@ -16,6 +16,10 @@ export function decodeTextLeniently(bytes: Buffer): string {
   return utf16 === undefined ? bytes.toString('utf8') : decodeUtf16(bytes, utf16)
 }
 
+export function isUtf16(bytes: Uint8Array): boolean {
+  return utf16Of(bytes) !== undefined
+}
+
 /** Detects UTF-16 by its byte order mark, or by the zero byte next to the first character, which is ASCII. */
 function utf16Of(bytes: Uint8Array): 'utf-16le' | 'utf-16be' | undefined {
   const [first, second] = bytes

@@ -1,4 +1,4 @@
-/** `flotilla delete -f compose.yaml`: deletes a project's objects by their label, and its volumes only on request. */
+/** `flotilla delete -f compose.yaml`: deletes the services that the files name, and their volumes only on request. */
 
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
@@ -14,7 +14,8 @@ import { DEFAULT_DELETE_SECONDS, type DeleteOptions, deleteTargets, shouldWait }
 import { listAttachments } from './data/attachments.ts'
 import { forgetMounts, readDeployedAttachments, recordMounts } from './data/record.ts'
 import { deleteWorkloads } from './delete-workloads.ts'
-import { planDeletion } from './deploy/deletion.ts'
+import { listDeclaredServices } from './deploy/declared-services.ts'
+import { type DeletionRequest, describeRemaining, listWorkloads, planDeletion } from './deploy/deletion.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
 import { isServiceWorkload, objectsOf, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
 import { ProjectError } from './error.ts'
@@ -73,18 +74,18 @@ async function takeDown(
     ignoreNotFound: true,
     timeout: options.timeout ?? defaultTimeout(state, options.stopSeconds),
   }
-  const { services = [], volumes } = options
-  const isPartial = services.length > 0
-  const listClaims = () => (loaded ? listDeclaredClaims(loaded, state, services) : listMountedClaims(state, services))
-  const declaredClaims = volumes ? await listClaims() : new Set<string>()
-  const deleted = planDeletion(project, state, services, declaredClaims)
+  const request = await buildRequest(session, state, options, loaded)
+  const deletion = planDeletion(project, state, request)
+  const { deleted, isPartial } = deletion
   await requirePermissions(
     session,
     deleted.map(({ type, namespace, name }) => permissionFor('delete', type, { namespace, name })),
   )
   if (shouldWait(options)) requireStoppable(state, deleted)
   const recording =
-    volumes && !isPartial ? forgetMounts(session, state) : recordMounts(session, state, isPartial || !ownsNamespace)
+    options.volumes && !isPartial
+      ? forgetMounts(session, state, deletion)
+      : recordMounts(session, state, isPartial || !ownsNamespace)
   // A quota or a role that forbids ConfigMaps must not keep a project running.
   await recording.catch((error: unknown) => {
     if (!isApiError(error, 403)) throw error
@@ -99,7 +100,23 @@ async function takeDown(
   await deleteTargets(session, rest, deleteOptions)
   // The output lists only the objects that an apply has listed.
   for (const { type, object } of deleted.filter(isHistory)) await deleteObject(session, type, object, {})
+  for (const note of describeRemaining(deletion, request)) report.note(note)
   if (!isPartial) await releaseNamespace(session, state, deleted, { ...deleteOptions, hasPins })
+}
+
+async function buildRequest(
+  session: Session,
+  state: ProjectState,
+  { services = [], volumes, removeOrphans = false }: Options,
+  loaded: ComposeProject | undefined,
+): Promise<DeletionRequest> {
+  const listClaims = () => (loaded ? listDeclaredClaims(loaded, state, services) : listMountedClaims(state, services))
+  return {
+    services,
+    declared: loaded && (await listDeclaredServices(session, loaded, listWorkloads(state))),
+    removeOrphans,
+    claims: volumes ? await listClaims() : new Set(),
+  }
 }
 
 /** Until the machine returns, a half-deleted service could be neither removed nor applied again. */

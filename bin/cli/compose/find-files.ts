@@ -1,10 +1,11 @@
 /** Finds the files of a project by Compose's rules. Compose itself does not print which files it has read. */
 
 import { existsSync, realpathSync } from 'node:fs'
-import { readFile, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, relative, resolve } from 'node:path'
 import { isWithin } from '../../../lib/compose/names.ts'
 import { readVariables } from './config.ts'
+import { listDefaultEnvFiles, listEnvFlags, readEnvFile } from './env-files.ts'
 import { ProjectError } from './error.ts'
 import type { ComposeCommand } from './program.ts'
 
@@ -76,17 +77,6 @@ async function findWorkingDirectory(
   return (await stat(path)).isDirectory() ? path : undefined
 }
 
-/** A Python environment is often a directory named `.env`, which Compose skips. */
-async function listDefaultEnvFiles(directories: readonly string[]): Promise<string[]> {
-  if (/^(?:1|t|true)$/i.test(process.env.COMPOSE_DISABLE_ENV_FILE ?? '')) return []
-  const files: string[] = []
-  for (const directory of new Set(directories)) {
-    const file = join(directory, '.env')
-    if (existsSync(file) && !(await stat(file)).isDirectory()) files.push(file)
-  }
-  return files
-}
-
 /** The entries of COMPOSE_FILE. Compose is run only if it has to parse them from a file. */
 async function readFileVariable(
   compose: ComposeCommand,
@@ -94,10 +84,9 @@ async function readFileVariable(
   env: NodeJS.ProcessEnv,
   signal: AbortSignal,
 ): Promise<string[]> {
-  // Compose reports an unreadable file when it loads the project.
-  const texts = await Promise.all(envFiles.map((file) => readFile(file, 'utf8').catch(() => '')))
-  const isInFile = texts.some((text) => FILE_VARIABLES.some((name) => text.includes(name)))
-  const command: ComposeCommand = [...compose, ...envFiles.flatMap((file) => ['--env-file', file])]
+  const texts = await Promise.all(envFiles.map(readEnvFile))
+  const isInFile = texts.some((text) => FILE_VARIABLES.some((name) => text?.includes(name)))
+  const command: ComposeCommand = [...compose, ...(await listEnvFlags(envFiles))]
   const variables = isInFile ? Object.fromEntries(await readVariables(command, FILE_VARIABLES, signal, env)) : env
   return (variables.COMPOSE_FILE ?? '')
     .split(variables.COMPOSE_PATH_SEPARATOR || delimiter)

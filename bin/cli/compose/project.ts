@@ -7,6 +7,7 @@ import { recordAt } from '../../../crds/kind/record.ts'
 import { isWithin } from '../../../lib/compose/names.ts'
 import { describeFileError } from '../terminal/failure.ts'
 import { readUnresolved, readVariables, runConfig } from './config.ts'
+import { listEnvFlags, listOverrideFlags } from './env-files.ts'
 import { ProjectError } from './error.ts'
 import { type FileOptions, findFiles } from './find-files.ts'
 import { isMachineSpecific, listBindSources } from './mapping/mounts.ts'
@@ -30,10 +31,10 @@ const UNSET_VARIABLE = /^The "([^"]+)" variable is not set/
 export async function loadProject(options: LoadOptions, signal: AbortSignal): Promise<ComposeProject> {
   const compose = await findCompose(signal)
   const { files, directory, envFiles, notes } = await findFiles(compose, options, signal)
-  await Promise.all(files.map(requireReadable))
+  const texts = await Promise.all(files.map(readComposeFile))
 
-  const envFlags = envFiles.flatMap((file) => ['--env-file', file])
-  const command: ComposeCommand = [
+  const envFlags = await listEnvFlags(envFiles, directory)
+  const selection: ComposeCommand = [
     ...compose,
     ...files.flatMap((file) => ['-f', file]),
     ...(options.projectDirectory === undefined ? [] : ['--project-directory', directory]),
@@ -41,6 +42,7 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
     ...(options.profiles ?? []).flatMap((profile) => ['--profile', profile]),
     ...envFlags,
   ]
+  const command: ComposeCommand = [...selection, ...(await listOverrideFlags(selection, { texts, directory }, signal))]
   const { config, messages } = await runConfig([...command, 'config'], signal)
   const { name, services, volumes, networks, secrets, configs, ...otherKeys } = config
   const profiles = await findNeededProfiles(command, config, options.services ?? [], signal)
@@ -96,9 +98,9 @@ async function findNeededProfiles(
   }
 }
 
-async function requireReadable(file: string): Promise<void> {
+async function readComposeFile(file: string): Promise<string> {
   try {
-    await readFile(file)
+    return await readFile(file, 'utf8')
   } catch (cause) {
     throw new ProjectError(`cannot read the Compose file ${file}: ${describeFileError(cause)}`, { cause })
   }

@@ -92,6 +92,7 @@ export function addDelete(program: Command, io: Io): void {
     .option('--ignore-not-found', 'succeed if an object does not exist')
   addComposeOptions(command)
     .option('--volumes', 'Compose: also delete the volumes and their data')
+    .option('--remove-orphans', "Compose: also delete the project's services that are not in the files")
     .action((words, options) =>
       runClient(io, options, async (session) =>
         (await import('./dispatch.ts')).deleteSelected(session, words, options),

@@ -1,6 +1,6 @@
 // deadline: 120 s
 /** `apply -f compose.yaml` and `delete -f` over the life of a project. Compose is real, and the pods are simulated. */
-import { rmSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
@@ -136,6 +136,68 @@ test('a volume outlasts a failed first --atomic and a delete, and only --volumes
   await project.delete(0, '--volumes')
   assert.not(await namespaceExists('data'))
   assert.match((await project.delete(1)).stderr, 'the project data is not deployed')
+})
+
+test('down, delete and stop affect only the active services of their files', async () => {
+  const tools = {
+    services: { adminer: { image: 'busybox:1', volumes: ['data:/data:ro', 'own:/own'] } },
+    volumes: { data: {}, own: {} },
+  }
+  const project = await createTenantProject(fleet, 'second', { 'tools.yaml': JSON.stringify(tools) })
+  const compose = async (file: string, line: string): Promise<string> => {
+    const { code, stderr } = await project.flotilla(`compose -f ${join(project.directory, file)} ${line}`)
+    assert.is(code, 0, stderr)
+    return stderr
+  }
+  const applyTools = async () =>
+    assert.is((await project.flotilla(`apply -f ${join(project.directory, 'tools.yaml')}`)).code, 0)
+  const listServices = async () =>
+    (await project.list('deployments,statefulsets')).map(({ metadata }) => metadata.name).toSorted()
+  project.write({ db: WITH_DATA, debug: { profiles: ['debug'] } }, VOLUMES)
+  await project.apply(0, '--profile debug')
+  const policies = await project.names('networkpolicies')
+  await applyTools()
+  assert.match(await compose('tools.yaml', 'stop'), 'service db skipped; it is not in these files')
+  const notes = await compose('tools.yaml', 'down -v')
+  assert.match(notes, 'kept the service db, which is not in these files')
+  assert.match(notes, 'kept the volume data, which service db uses')
+  assert.equal(await listServices(), ['db', 'debug'])
+  assert.equal((await project.list('statefulsets'))[0].spec.replicas, 1)
+  assert.equal(await project.names('networkpolicies,pvc'), [...policies, 'PersistentVolumeClaim/data'])
+
+  await applyTools()
+  assert.match((await project.delete(0)).stderr, 'kept the service debug, whose profile is not active')
+  assert.equal(await listServices(), ['adminer', 'debug'])
+  await project.delete(0, '--remove-orphans')
+  assert.equal(await listServices(), ['debug'])
+  await compose('compose.yaml', '--profile * down -v')
+  assert.equal(await project.names(ALL_KINDS), ['PersistentVolumeClaim/own'])
+  await compose('tools.yaml', 'down -v')
+  assert.equal(await project.names(ALL_KINDS), [])
+})
+
+test('env files are read with bare CR line ends, and in UTF-16', async () => {
+  const project = await createTenantProject(fleet, 'encodings')
+  project.write({ web: { image: 'busybox:$TAG', env_file: ['.env', { path: 'absent.env', required: false }] } })
+  const contents = [
+    (tag: number) => `# the user's settings\rTAG=${tag}\rKEY="a\rb"\r`,
+    (tag: number) => `TAG=${tag}\rKEY="a\nb"\n`,
+    (tag: number) => Buffer.from(`\ufeffTAG=${tag}\r\nKEY="a\nb"\r\n`, 'utf16le'),
+  ]
+  for (const [tag, format] of contents.entries()) {
+    writeFileSync(join(project.directory, '.env'), format(tag))
+    await project.apply(0)
+    const [container] = (await project.list('deployments'))[0].spec.template.spec.containers
+    const [secret] = (await project.list('secrets')).filter(
+      ({ metadata }) => metadata.name === container.envFrom[0].secretRef.name,
+    )
+    assert.is(container.image, `busybox:${tag}`)
+    assert.equal(secret.data, { KEY: btoa('a\nb'), TAG: btoa(String(tag)) })
+  }
+  const { stdout, stderr } = await project.flotilla(
+    `compose -f ${join(project.directory, 'compose.yaml')} ps --services`,
+  )
+  assert.is(stdout, 'web\n', stderr)
 })
 
 test('environment values are not shown, even if a command contains them', async () => {

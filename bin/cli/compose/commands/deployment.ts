@@ -29,6 +29,7 @@ interface UpFlags extends RolloutFlags, LogFormatOptions {
 
 interface DownFlags extends ProjectFlags {
   readonly volumes?: boolean
+  readonly removeOrphans?: boolean
   readonly timeout?: number
 }
 

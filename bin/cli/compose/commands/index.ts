@@ -134,8 +134,8 @@ function addUp(group: Command, io: Io): void {
 function addDown(group: Command, io: Io): void {
   const command = addServiceCommand(group, 'down', 'stop and delete services, but keep their volumes')
     .option('-v, --volumes', 'also delete the volumes and their data')
+    .option('--remove-orphans', "also delete the project's services that are not in the files")
     .addOption(stopTimeoutOption())
-  acceptFlags(command, ['--remove-orphans'])
   refuseFlags(command, { '--rmi <type>': 'the machines delete unused images, and so does "flotilla image remove"' })
   setHandler(command, io, async () => (await import('./deployment.ts')).down)
 }

@@ -47,7 +47,7 @@ import {
   selectServices,
 } from './deployed.ts'
 import { dependsOn, expandSelection, inOrder, isNeededBy, type Relation, triggersRestartOf } from './order.ts'
-import { findInactive } from './profiles.ts'
+import { findInactive, findUndeclared } from './profiles.ts'
 import { findProjectName, type ProjectFlags } from './project-name.ts'
 import { inServiceTerms } from './service-output.ts'
 
@@ -164,7 +164,9 @@ async function selectActive(
   names: readonly string[],
   leadsTo: Relation = () => false,
 ): Promise<DeployedService[]> {
-  const selected = selectServices(project, names)
+  const undeclared = names.length === 0 ? await findUndeclared(project, options, session.signal) : []
+  for (const { name } of undeclared) report.note(`service ${name} skipped; it is not in these files`)
+  const selected = selectServices(project, names).filter((service) => !undeclared.includes(service))
   const enabled = names.length > 0 ? selected.flatMap(({ profiles }) => profiles) : []
   const services = expandSelection(project.services, selected, leadsTo)
   const implied = services.filter(({ profiles }) => !profiles.some((profile) => enabled.includes(profile)))

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { parseAllDocuments } from 'yaml'
 import { describeFileError } from '../../terminal/failure.ts'
 import { runConfig } from '../config.ts'
+import { listEnvFlags } from '../env-files.ts'
 import { ProjectError } from '../error.ts'
 import { findFiles } from '../find-files.ts'
 import type { ComposeOptions } from '../options.ts'
@@ -27,7 +28,7 @@ export async function findProjectName(flags: ProjectFlags, signal: AbortSignal):
   const { files, directory, envFiles } = await findFiles(compose, { ...flags, envFiles: flags.envFile }, signal)
   const names = await Promise.all(files.map(readWrittenNames))
   const input = JSON.stringify({ name: names.flat().at(-1), services: { reader: { image: 'none' } } })
-  const envFlags = envFiles.flatMap((file) => ['--env-file', file])
+  const envFlags = await listEnvFlags(envFiles, directory)
   const command: ComposeCommand = [...compose, '--project-directory', directory, ...envFlags, '-f', '-', 'config']
   return (await runConfig(command, signal, { input })).config.name
 }

@@ -7,6 +7,7 @@ import { ignoreApiError } from '../../../../lib/client/api-error.ts'
 import { CLAIMS, CONFIG_MAPS, collectionPath, objectPath } from '../../../../lib/client/resources.ts'
 import { PROJECT_LABEL } from '../../../../lib/compose/names.ts'
 import type { Client } from '../../workloads/members.ts'
+import type { Deletion } from '../deploy/deletion.ts'
 import { annotateInputs, readInputs } from '../deploy/input-record.ts'
 import type { ProjectPlan } from '../deploy/plan.ts'
 import { isServiceWorkload, MOUNT_RECORD, type ProjectState, serviceName } from '../deploy/state.ts'
@@ -35,8 +36,13 @@ export async function recordMounts(client: Client, state: ProjectState, keepsNam
   if (hasData || (keepsNamespace && attachments.length > 0)) await writeRecord(client, state, deployed)
 }
 
-export function forgetMounts(client: Client, state: ProjectState): Promise<void> {
-  return writeRecord(client, state, new Map())
+/** Keeps the mounts of the services of other files, unless their data is gone too. */
+export function forgetMounts(client: Client, state: ProjectState, { covers, deleted }: Deletion): Promise<void> {
+  const keptClaims = state.own.filter((each) => each.type === CLAIMS && !deleted.includes(each)).map(({ name }) => name)
+  const hasData = (mount: Attachment): boolean =>
+    mount.type === 'claim' ? keptClaims.includes(mount.store) : isPersistent(mount)
+  const kept = [...parseRecord(state)].filter(([service, mounts]) => !covers(service) && mounts.some(hasData))
+  return writeRecord(client, state, new Map(kept))
 }
 
 /** After an apply, the workloads show the mounts of its services. */

@@ -1,9 +1,7 @@
 /** Maps a project, plans its changes and runs every check, without writing to the fleet. */
 
 import { NAMESPACES } from '../../../../lib/client/resources.ts'
-import { run } from '../../../../lib/os/command.ts'
 import { hasPermission, permissionFor } from '../../client/permissions.ts'
-import type { Session } from '../../client/session.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { checkDetachments, warnOfMovedMounts } from '../data/check.ts'
@@ -16,6 +14,7 @@ import type { ComposeProject } from '../schema.ts'
 import { translateProject } from '../translate.ts'
 import { checkBlankedValues } from '../variables/index.ts'
 import { checkPlan } from './checks.ts'
+import { listDeclaredServices } from './declared-services.ts'
 import { withDirectory, withoutDirectory } from './directory-record.ts'
 import { dryRunProject } from './dry-run.ts'
 import { findMissingInputs, listInputs, warnOfMissingInputs, withInputs, withoutInputs } from './input-record.ts'
@@ -25,7 +24,7 @@ import { type ProjectPlan, planProject } from './plan.ts'
 import { isPublishingService, warnOfUncheckedPorts } from './ports.ts'
 import { selectDesired, selectServices } from './selection.ts'
 import { listClosedNetworks, warnOfSharedNetworks } from './shared-networks.ts'
-import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './state.ts'
+import { isServiceWorkload, type ProjectState, readProjectState } from './state.ts'
 import { warnOfRemovedUploads } from './warnings.ts'
 
 /** A plan that has passed its checks. The transaction has its dry-run results. */
@@ -36,8 +35,6 @@ export interface Prepared {
   /** The revision that a rollback returns to. */
   readonly restored?: Revision
 }
-
-const LIST_SERVICES_TIMEOUT_MS = 120_000
 
 /** `images` replace the images of the services that are built. Rejects with all problems at once. */
 export async function prepareProject(
@@ -50,7 +47,7 @@ export async function prepareProject(
   const state = await readProjectState(session, project.name)
   const fleet = await readFleetFacts(session, project, state)
   const mapped = await translateProject(project, { images, fleet })
-  const declaredServices = await listDeclaredServices(session, project, state)
+  const declaredServices = await listDeclaredServices(session, project, state.own.filter(isServiceWorkload))
   const planOptions = {
     declaredServices,
     removeOrphans: options.removeOrphans === true,
@@ -123,27 +120,4 @@ function changesContent(change: Change | undefined): boolean {
 function omitsServices({ options }: Operation, project: ComposeProject, state: ProjectState): boolean {
   const selected = [...selectServices(project, options)].map((name) => toServiceLabel(project, name))
   return [...readDeployedAttachments(state).keys()].some((label) => options.noRecreate || !selected.includes(label))
-}
-
-/** Runs Compose again only if a deployed service is not among the active ones. */
-async function listDeclaredServices(
-  { signal }: Session,
-  project: ComposeProject,
-  state: ProjectState,
-): Promise<Set<string>> {
-  const toLabels = (names: readonly string[]): string[] => names.map((name) => toServiceLabel(project, name))
-  const active = new Set(toLabels(Object.keys(project.services)))
-  const deployed = state.own.filter(isServiceWorkload)
-  if (deployed.every(({ object }) => active.has(serviceName(object) ?? ''))) return active
-
-  const [program, ...flags] = project.command
-  const { code, stdout, stderr } = await run(program, [...flags, '--profile', '*', 'config', '--services'], {
-    env: process.env,
-    cwd: process.cwd(),
-    timeoutMs: LIST_SERVICES_TIMEOUT_MS,
-    what: 'docker compose config',
-    signal,
-  })
-  if (code !== 0) throw new ProjectError(`Compose cannot list the services of all profiles: ${stderr.trim()}`)
-  return new Set([...active, ...toLabels(stdout.split('\n').filter((name) => name !== ''))])
 }

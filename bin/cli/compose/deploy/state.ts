@@ -99,6 +99,11 @@ export function serviceName({ metadata }: ApiObject): string | undefined {
   return metadata.labels?.[SERVICE_LABEL]
 }
 
+/** Like `serviceName`, but also for the Job of a one-off container. Empty for a shared object. */
+export function ownerService(object: ApiObject): string {
+  return serviceName(object) ?? object.metadata.labels?.[ONE_OFF_LABEL] ?? ''
+}
+
 export function podTemplate(workload: ApiObject): Record<string, unknown> {
   return recordAt(workload.spec, 'template') ?? {}
 }

@@ -1,8 +1,8 @@
 /** Finds the templates of a service's settings, in the Compose files and the env files. */
-import { readFile } from 'node:fs/promises'
 import { join, posix, resolve } from 'node:path'
 import { isRecord, recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { readUnresolved } from '../config.ts'
+import { readEnvFile } from '../env-files.ts'
 import type { ComposeProject } from '../schema.ts'
 import type { Setting } from './settings.ts'
 import { inlineDefinitions } from './templates.ts'
@@ -142,7 +142,7 @@ async function readEnvFiles(files: readonly string[]): Promise<{ variables: Vari
   const variables: Variables = new Map()
   const missing: string[] = []
   for (const file of files) {
-    const text = await readFile(file, 'utf8').catch(() => undefined)
+    const text = await readEnvFile(file)
     if (text === undefined) missing.push(file)
     for (const [, name = '', value] of (text ?? '').matchAll(ENV_LINE))
       variables.set(name, value === undefined ? null : toTemplate(value))
