@@ -12,5 +12,12 @@ export interface Difference {
 
 /** By the version of the release. */
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
-  '0.5.0': [],
+  '0.5.0': [
+    {
+      path: 'test/integration/compose/records.test.ts',
+      test: 'a second apply waits for the first, a rollback returns to the first, and a delete leaves no record',
+      failure: 'not to include "flotilla-compose"',
+      reason: 'As in Compose, a service that is not in the file stays without --remove-orphans, and so do its records.',
+    },
+  ],
 }

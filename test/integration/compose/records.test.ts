@@ -43,7 +43,8 @@ test('a second apply waits for the first, a rollback returns to the first, and a
   assert.is(rollback.code, 0, rollback.stderr)
   assert.equal(await project.names('deployments,leases'), ['Deployment/db', 'Deployment/web'])
 
-  for (const { stdout } of [...applies, await project.delete(0)]) assert.not.match(stdout, 'flotilla-compose')
+  const deletion = await project.delete(0, '--remove-orphans')
+  for (const { stdout } of [...applies, deletion]) assert.not.match(stdout, 'flotilla-compose')
   assert.not.match(String(await project.names('secrets,configmaps,leases')), 'flotilla-compose')
 })
 
