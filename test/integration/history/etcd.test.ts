@@ -2,10 +2,13 @@
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { sweepHistory } from '../../../api-server/registry/history/retention.ts'
+import { CompactedError } from '../../../api-server/store/store.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { type EtcdMember, startEtcd } from '../../support/etcd/etcd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
 import { base64, CONFIG_MAPS, historyClient, SECRETS } from './client.ts'
 
 const test = suiteOf('history on etcd', { needs: ['etcd'] })
@@ -52,6 +55,31 @@ test("an object and its revision may together exceed etcd's request limit", asyn
   await one.patch(path, { data: { a: 'b'.repeat(1_000_000) } })
   await other.undo(path)
   assert.ok((await one.get(path)).data.a === 'a'.repeat(1_000_000))
+})
+
+test('in a nearly full etcd, history is evicted only after the previous removal is compacted', async () => {
+  // The quota is only declared, so this etcd counts as nearly full but accepts every write.
+  const options = { endpoints: [etcd.url], prefix: '/small', quotaBytes: 1_000_000 }
+  await using server = await startTestServer({ store: 'etcd', etcd: options })
+  const { store, feed } = server.registry
+  const client = historyClient(() => server)
+  const createMap = (name: string, bytes: number) =>
+    client.create(CONFIG_MAPS, { metadata: { name }, data: { a: 'x'.repeat(bytes) } })
+  await createMap('ballast', 900_000)
+  const fillAndSweep = async (name: string): Promise<boolean> => {
+    await client.remove(await createMap(name, 110_000))
+    await sweepHistory(server.registry, Date.now())
+    return feed.logs.totalBytes === 0
+  }
+  assert.ok(await fillAndSweep('first'))
+  const beforeRemoval = feed.logs.lastRemoval - 1n
+  // On a slow host, the periodic compaction may come first.
+  if (await fillAndSweep('second')) {
+    const failure = await store.get('/any', { at: beforeRemoval }).catch((error: unknown) => error)
+    assert.instance(failure, CompactedError)
+  }
+  await store.compact(store.revision)
+  await until(() => feed.logs.totalBytes === 0, { what: 'the next eviction' })
 })
 
 test.run()
