@@ -1,7 +1,7 @@
 /** Finds the claims that go back together with a kept copy. Pure, and imports no schemas, for the console's sake. */
 import { sourceKey } from '../../crds/backup/source-key.ts'
 import type { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, isKept, newestFirst, ownerKey } from './copies.ts'
+import { type Copy, isKept, lastUsedMs, newestFirst, ownerKey } from './copies.ts'
 
 /** The deleted claims of a pod are released one after the other when it stops. */
 const RELEASE_WINDOW_MS = 60_000
@@ -18,7 +18,6 @@ export function listSwitchedWith(copy: Copy, transfers: readonly Readonly<Volume
 /** For each of the application's claims, the copy that it stopped using at the same time, and for the same reason. */
 export function listReleasedCopies(copy: Copy, copies: readonly Copy[], claimNames: readonly string[]): Copy[] {
   // The retained volumes of a recreated namespace have no time, and count as released together.
-  const lastUsedMs = ({ status }: Copy): number => Date.parse(status?.lastUsedTime ?? '') || 0
   const distanceMs = (other: Copy): number => Math.abs(lastUsedMs(other) - lastUsedMs(copy))
   const released = copies
     .filter((other) => isKept(other) && other.status?.reason === copy.status?.reason)

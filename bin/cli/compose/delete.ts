@@ -12,6 +12,7 @@ import { findDependents } from '../objects/atomic/cascade.ts'
 import type { Listed } from '../objects/atomic/references.ts'
 import { DEFAULT_DELETE_SECONDS, type DeleteOptions, deleteTargets, shouldWait } from '../objects/delete.ts'
 import { listAttachments } from './data/attachments.ts'
+import { reportKeptData } from './data/kept-data.ts'
 import { forgetMounts, readDeployedAttachments, recordMounts } from './data/record.ts'
 import { deleteWorkloads } from './delete-workloads.ts'
 import { listDeclaredServices } from './deploy/declared-services.ts'
@@ -101,6 +102,7 @@ async function takeDown(
   // The output lists only the objects that an apply has listed.
   for (const { type, object } of deleted.filter(isHistory)) await deleteObject(session, type, object, {})
   for (const note of describeRemaining(deletion, request)) report.note(note)
+  if (shouldWait(options)) await reportKeptData(session, state.namespace, deleted)
   if (!isPartial) await releaseNamespace(session, state, deleted, { ...deleteOptions, hasPins })
 }
 

@@ -91,7 +91,7 @@ export function addDelete(program: Command, io: Io): void {
     )
     .option('--ignore-not-found', 'succeed if an object does not exist')
   addComposeOptions(command)
-    .option('--volumes', 'Compose: also delete the volumes and their data')
+    .option('--volumes', 'Compose: also delete the volumes; their data is kept for seven days')
     .option('--remove-orphans', "Compose: also delete the project's services that are not in the files")
     .action((words, options) =>
       runClient(io, options, async (session) =>

@@ -92,9 +92,9 @@ async function runBuild(number, claimCount) {
   const workloads = claimWorkloads(fleet.admin, 'ci')
   const claims = Array.from({ length: claimCount }, (_, index) => `run-${number}-${index}`)
   await Promise.all(claims.map((claim) => workloads.createClaim(claim)))
-  const script = `for dir in /run-*; do /usr/bin/head -c 512K /dev/zero >$dir/file || exit; done; : >/tmp/done; ${IDLE}`
+  const script = `for dir in /run-*; do /usr/bin/head -c 512K /dev/zero >$dir/file || exit; done; : >/dev/shm/done; ${IDLE}`
   const spec = buildClaimPod(script, claims)
-  spec.containers[0].readinessProbe = { exec: { command: ['/usr/bin/test', '-e', '/tmp/done'] }, periodSeconds: 1 }
+  spec.containers[0].readinessProbe = { exec: { command: ['/usr/bin/test', '-e', '/dev/shm/done'] }, periodSeconds: 1 }
   await fleet.admin.create(Pod, { metadata: { name: `build-${number}` }, spec }, inside)
   const { status } = await workloads.readyPod(`build-${number}`)
   assert.is(status?.containerStatuses?.[0]?.restartCount, 0, 'no write has failed')

@@ -133,7 +133,7 @@ function addUp(group: Command, io: Io): void {
 
 function addDown(group: Command, io: Io): void {
   const command = addServiceCommand(group, 'down', 'stop and delete services, but keep their volumes')
-    .option('-v, --volumes', 'also delete the volumes and their data')
+    .option('-v, --volumes', 'also delete the volumes; their data is kept for seven days')
     .option('--remove-orphans', "also delete the project's services that are not in the files")
     .addOption(stopTimeoutOption())
   refuseFlags(command, { '--rmi <type>': 'the machines delete unused images, and so does "flotilla image remove"' })

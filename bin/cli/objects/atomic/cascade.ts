@@ -3,7 +3,15 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { ApiError, ignoreApiError } from '../../../../lib/client/api-error.ts'
-import { CLAIMS, discover, objectPath, type ResourceType, STATEFUL_SETS } from '../../../../lib/client/resources.ts'
+import {
+  CLAIMS,
+  DATA_COPIES,
+  discover,
+  objectPath,
+  type ResourceType,
+  STATEFUL_SETS,
+} from '../../../../lib/client/resources.ts'
+import { type Copy, isDeletedUnused } from '../../../../lib/data-copies/copies.ts'
 import { RETENTION, STATEFUL_SET } from '../../../../lib/history/claim-retention.ts'
 import { specOf, typeKeyOf } from '../../../../lib/history/content.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
@@ -28,9 +36,6 @@ export async function findDependents(client: Session, object: ApiObject): Promis
     const types = (await discover(api, { signal })).filter(
       ({ namespaced, kind }) => namespaced && !DERIVED_KINDS.has(kind),
     )
-    // Objects with an owner disappear with it, except for claims, which hold data.
-    const isPrecious = ({ kind, metadata }: ApiObject): boolean =>
-      kind === CLAIMS.kind || !(metadata.ownerReferences?.length || IN_EVERY_NAMESPACE.has(`${kind} ${metadata.name}`))
     const found = await findObject(client, types, name, isPrecious)
     return found && `it contains ${found}`
   }
@@ -47,16 +52,24 @@ export async function findDependents(client: Session, object: ApiObject): Promis
   return found && `deleting it would delete ${found}`
 }
 
+/** Objects with an owner disappear with it, except for claims. The data of a deleted claim outlives its namespace. */
+function isPrecious(object: ApiObject): boolean {
+  const { kind, metadata } = object
+  if (kind === CLAIMS.kind) return true
+  if (kind === DATA_COPIES.kind && isDeletedUnused(object as Copy)) return false
+  return !(metadata.ownerReferences?.length || IN_EVERY_NAMESPACE.has(`${kind} ${metadata.name}`))
+}
+
 async function findObject(
   { api, signal }: Client,
   types: readonly ResourceType[],
   namespace: string | undefined,
-  isPrecious: (object: ApiObject) => boolean,
+  matches: (object: ApiObject) => boolean,
 ): Promise<string | undefined> {
   for (const type of types) {
     const list = await listObjects(api, type, { namespace, signal }).catch(ignoreApiError(403))
     if (!list) return `unknown ${type.plural}, which you may not list`
-    const found = list.items.find((item) => !item.metadata.deletionTimestamp && isPrecious(item))
+    const found = list.items.find((item) => !item.metadata.deletionTimestamp && matches(item))
     if (found) return formatReference({ type, namespace: found.metadata.namespace, name: found.metadata.name })
   }
   return undefined
