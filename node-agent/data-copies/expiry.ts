@@ -28,7 +28,8 @@ interface Options {
 type Offers = Map<string, number>
 
 const DISK_CHECK_MS = 10_000
-const BATCH_MS = 1_000
+const COALESCE_MS = 1_000
+const MAX_BATCH_SIZE = 32
 /** How long an offer holds back the next one. The controller does not accept a copy that may be the only one. */
 const ACCEPTANCE_TIMEOUT_MS = 15_000
 const ERASURE_TIMEOUT_MS = 600_000
@@ -52,13 +53,18 @@ function formatOffer(periodEndMs: number): string {
 export function createExpiry(copies: Informer<DataCopy>, options: Options): Runnable {
   const { dataDir, log } = options
   const offers: Offers = new Map()
-  const reports = createController({ name: 'undo periods', reconcile: reportExpiry(copies, offers, options), log })
+  const reports = createController({
+    name: 'undo periods',
+    reconcile: reportExpiry(copies, offers, options),
+    workers: 4,
+    log,
+  })
   const relieve = relieveDisks(copies, offers, reports.enqueue, options)
   const disks = createController({ name: 'space of deleted data', reconcile: relieve, log })
   copies.subscribe((key, previous) => {
     const copy = copies.get(key)
     if (copy) reports.enqueue(key)
-    if (copy?.status?.report?.keepUntil) disks.enqueueAfter(ALL_DISKS, BATCH_MS)
+    if (copy?.status?.report?.keepUntil) disks.enqueueAfter(ALL_DISKS, COALESCE_MS)
     if (copy || previous === undefined) return
     const { name } = previous.metadata
     if (offers.delete(name)) disks.enqueue(ALL_DISKS)
@@ -104,37 +110,46 @@ function relieveDisks(
   onOfferChange: (key: string) => void,
   { evictionHard }: Options,
 ): Reconcile {
-  const offerOldest = (onDisk: readonly Copy[]): void => {
-    const next = chooseOffer(onDisk, offers, Date.now())
-    if (next === undefined) return
-    offers.set(next.metadata.name, Date.now())
-    onOfferChange(keyOf(next))
+  /** By mount point. Each batch that does not suffice doubles the next, so at most twice the need is erased. */
+  const batchSizes = new Map<string, number>()
+  const offerOldest = (mountPoint: string, onDisk: readonly Copy[]): void => {
+    const size = batchSizes.get(mountPoint) ?? 1
+    const batch = listCandidates(onDisk, offers, Date.now()).slice(0, size)
+    if (batch.length > 0) batchSizes.set(mountPoint, Math.min(2 * size, MAX_BATCH_SIZE))
+    for (const copy of batch) {
+      offers.set(copy.metadata.name, Date.now())
+      onOfferChange(keyOf(copy))
+    }
   }
-  const withdrawOffers = (onDisk: readonly Copy[]): void => {
+  const withdrawOffers = (mountPoint: string, onDisk: readonly Copy[]): void => {
+    batchSizes.delete(mountPoint)
     for (const copy of onDisk) if (offers.delete(copy.metadata.name)) onOfferChange(keyOf(copy))
   }
   return async () => {
     const expiring = copies.list().filter(({ status }) => status?.report?.keepUntil && status.report.paths?.length)
-    if (expiring.length === 0) return DONE
+    if (expiring.length === 0) {
+      batchSizes.clear()
+      return DONE
+    }
     const mountPoints = await listMountPoints()
     const findDisk = ({ status }: Copy): string => findMountPoint(status?.report?.paths?.[0] ?? '/', mountPoints)
     for (const [mountPoint, onDisk] of groupBy(expiring, findDisk))
-      if (await isDiskFilling(mountPoint, evictionHard)) offerOldest(onDisk)
-      else withdrawOffers(onDisk)
+      if (await isDiskFilling(mountPoint, evictionHard)) offerOldest(mountPoint, onDisk)
+      else withdrawOffers(mountPoint, onDisk)
     return { requeueAfterMs: DISK_CHECK_MS }
   }
 }
 
-/** One at a time, so that no more is erased than the disk needs. A copy that a user keeps longer is never offered. */
-function chooseOffer(copies: readonly Copy[], offers: Offers, nowMs: number): Copy | undefined {
+/** Oldest first, and none while the previous batch is in progress. A copy that a user keeps longer is never offered. */
+function listCandidates(copies: readonly Copy[], offers: Offers, nowMs: number): Copy[] {
   const isInProgress = (copy: Copy): boolean => {
     const waitedMs = nowMs - (offers.get(copy.metadata.name) ?? 0)
     return waitedMs < (isKept(copy) ? ACCEPTANCE_TIMEOUT_MS : ERASURE_TIMEOUT_MS)
   }
-  if (copies.some(isInProgress)) return undefined
+  if (copies.some(isInProgress)) return []
   const endMs = ({ status }: Copy): number => Date.parse(status?.report?.keepUntil ?? '')
   const candidates = copies
     .filter((copy) => isKept(copy) && isAvailable(copy) && !offers.has(copy.metadata.name))
     .filter(({ spec }) => spec.keepUntil === undefined || Date.parse(spec.keepUntil) <= nowMs)
-  return candidates.sort((a, b) => endMs(a) - endMs(b))[0]
+  return candidates.sort((a, b) => endMs(a) - endMs(b))
 }
