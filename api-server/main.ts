@@ -106,7 +106,7 @@ async function startComponents(
   const { dataDir, log } = options
   const metrics = createMetrics()
   const { store, pki, fleetID, damaged } = await openEncryptedStore(options, metrics, cleanups)
-  const running = await startRegistry(store, log, cleanups, options)
+  const running = await startRegistry(store, log, cleanups, { ...options, signingKeys: pki.tokenKeys })
   await applyPendingCaRotation({ registry: running.registry, pki, log })
   const backends = await startBackends(running.registry, pki, log, cleanups)
   running.webhooks.dialer = backends.dialer

@@ -1,5 +1,6 @@
 /** Starts the registry and its background loops: the store watch, CRDs, migrations, RBAC, quotas and Event expiry. */
 
+import type { KeyObject } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import { SECURE_SETTINGS } from '../crds/access/fleet-settings.ts'
@@ -39,6 +40,8 @@ export interface NewFleetOptions extends ServiceRangeOptions {
 }
 
 interface RegistryOptions extends NewFleetOptions {
+  /** The first one signs. Without any, LoadedImages get no receipts. */
+  readonly signingKeys?: () => readonly KeyObject[]
   readonly controlPlane?: MemberSource | undefined
   readonly etcd?: { readonly quotaBytes?: number | undefined } | undefined
 }
@@ -98,7 +101,8 @@ export async function startRegistry(
   loops.push((await startMigration(registry, PAUSE_POLICIES_MIGRATION, log, stop.signal)).ended)
   loops.push((await startMigration(registry, grantAnnouncedNames(registry), log, stop.signal)).ended)
   const rbac = await startRbac(registry, log, stop.signal)
-  const admissionDeps = { registry, authorizer: rbac.authorizer, webhooks, etcd: options.controlPlane }
+  const { controlPlane: etcd, signingKeys } = options
+  const admissionDeps = { registry, authorizer: rbac.authorizer, webhooks, etcd, signingKeys }
   loops.push((await startAdmission(admissionDeps, log, stop.signal)).ended)
   loops.push(rbac.ended, custom.run(stop.signal), runEventExpiry(registry, log, stop.signal))
   loops.push(runNamespaceController(registry, log, stop.signal), runQuotaStatus(registry, log, stop.signal))

@@ -1,5 +1,6 @@
 /** The admission plugins, in the order in which they run. */
 
+import type { KeyObject } from 'node:crypto'
 import type { Logger } from 'pino'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'
 import type { WebhookClient } from '../backends/webhook-client.ts'
@@ -16,7 +17,13 @@ import { adoptedHostWarnings, ingressHostProtection } from './ingress-hosts.ts'
 import { ingressClassWarnings, ingressExclusionWarnings } from './ingress-settings.ts'
 import { legacyAccessAdmission } from './legacy-access.ts'
 import { limitRange } from './limit-range.ts'
-import { imageLimitProtection, imageOwnership, loadedImageProtection, removedBuildProtection } from './loaded-images.ts'
+import {
+  imageLimitProtection,
+  imageOwnership,
+  imageReceipts,
+  loadedImageProtection,
+  removedBuildProtection,
+} from './loaded-images.ts'
 import { machineDataWarnings } from './machine-data.ts'
 import { podResourcesSupport } from './pod-resources.ts'
 import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index.ts'
@@ -43,12 +50,13 @@ import { wireguardAdmission } from './wireguard.ts'
 interface AdmissionDeps extends Omit<PluginContext, 'inactiveMigration'> {
   readonly authorizer: Pick<Authorizer, 'decide' | 'rulesOf'>
   readonly webhooks: WebhookClient
+  readonly signingKeys?: (() => readonly KeyObject[]) | undefined
   readonly etcd?: MemberSource | undefined
 }
 
 /** Installs the plugins. `ended` resolves when their migrations are complete or `signal` has aborted. */
 export async function startAdmission(
-  { registry, authorizer, webhooks, etcd }: AdmissionDeps,
+  { registry, authorizer, webhooks, etcd, signingKeys = () => [] }: AdmissionDeps,
   log: Logger,
   signal: AbortSignal,
 ): Promise<{ readonly ended: Promise<unknown> }> {
@@ -88,6 +96,7 @@ export async function startAdmission(
     serverMachineAdmission(registry, etcd),
     machineDataWarnings(context),
     loadedImageProtection(registry),
+    imageReceipts(registry, signingKeys),
     imageOwnership(registry),
     removedBuildProtection(registry),
     imageLimitProtection(context),

@@ -1,7 +1,9 @@
 /** Protects loaded images from deletion and from the pods of other namespaces, and their limits from tenants. */
 
+import type { KeyObject } from 'node:crypto'
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
+import { IMAGE_RECOVERY, RECEIPT, RECOVERED } from '../../crds/image/recovery.ts'
 import { isComposeBuild, isGeneratedBuild, isNamespaceReference } from '../../crds/image/reference.ts'
 import { Pod } from '../../crds/index.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
@@ -12,8 +14,9 @@ import { LAST_APPLIED } from '../../crds/kubernetes/well-known-keys.ts'
 import { describeImageNeed, toImageUser, toNamedImage } from '../../lib/images/usage.ts'
 import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
 import { LIMIT_SETTINGS } from '../images/limits.ts'
+import { hasValidReceipt, issueReceipt } from '../images/receipts.ts'
 import { type AdmissionPlugin, type AdmissionTarget, rejection } from '../registry/admission.ts'
-import { invalid, invalidValue } from '../registry/errors.ts'
+import { invalid, invalidValue, StatusError } from '../registry/errors.ts'
 import { listImageUsers } from '../registry/image-users.ts'
 import { listLoadedImages } from '../registry/loaded-images.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -36,6 +39,28 @@ export function loadedImageProtection(registry: Registry): AdmissionPlugin {
         object,
         `${need}; to remove it anyway, run "flotilla image remove ${image.reference} --force"`,
       )
+    },
+  }
+}
+
+/** Signs each load. A recovered record must have the receipt of its original load. */
+export function imageReceipts(registry: Registry, signingKeys: () => readonly KeyObject[]): AdmissionPlugin {
+  return {
+    handles: (kind, { operation }) => kind.key === LoadedImage.key && operation !== 'DELETE',
+    stamp: (object, { previous, subresource }) => {
+      const image = object as LoadedImage
+      const keys = signingKeys()
+      const isValid = hasValidReceipt(image, keys)
+      if (subresource === IMAGE_RECOVERY) {
+        if (isValid) return
+        throw new StatusError(422, 'Invalid', "the image's receipt was not signed with this fleet's CA")
+      }
+      const [key] = keys
+      const { [RECOVERED]: _recovered, ...annotations } = image.metadata.annotations ?? {}
+      const isUnchanged = isValid && annotations[RECEIPT] === previous?.metadata.annotations?.[RECEIPT]
+      if (key === undefined || isUnchanged) return
+      const earliestRevision = Number(registry.feed.revision) + 1
+      image.metadata.annotations = { ...annotations, [RECEIPT]: issueReceipt(image, earliestRevision, key) }
     },
   }
 }

@@ -16,6 +16,7 @@ import {
 } from '../../crds/access/identity.ts'
 import { UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { IMAGE_ARCHIVE } from '../../crds/image/loaded-image.ts'
+import { IMAGE_RECOVERY } from '../../crds/image/recovery.ts'
 import { TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
 import { UPGRADE_BACKUP_PATH } from '../../lib/server-api/backup.ts'
 import { MEMBERS_PATH } from '../../lib/server-api/control-plane.ts'
@@ -242,6 +243,8 @@ function machineRole(name: string): Role {
       { verbs: ['create'], subresources: [TRANSFER_STREAM.subresource], ...transfer },
       // Only images that a user has loaded, which every pod may run. The server chooses the ID.
       { verbs: ['create'], groups: [FLOTILLA], resources: ['loadedimages'], subresources: [IMAGE_ARCHIVE] },
+      // Only records that the server has signed, and has lost in a restore.
+      { verbs: ['create'], groups: [FLOTILLA], resources: ['loadedimages'], subresources: [IMAGE_RECOVERY] },
       // The network probe reads a silent peer's Lease to tell a dead machine from a blocked route.
       { verbs: ['get'], ...ownLease },
       { verbs: change, ...ownLease, names: [name] },

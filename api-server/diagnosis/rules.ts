@@ -156,7 +156,7 @@ export const EXEMPTIONS: Readonly<Record<string, readonly string[]>> = {
   'the workload, drain or reboot that it blocks reports it': ['ResourceQuota', 'PodDisruptionBudget'],
   'checkBackups and checkRestoreTests report it': ['BackupRepository', 'BackupPolicy', 'VolumeBackup', 'RestoreTest'],
   'its claim or Unit reports it': ['DataCopy'],
-  'the pod that cannot get it reports it': ['LoadedImage'],
+  'findRecoveredImages, or the pod that cannot get it, reports it': ['LoadedImage'],
   'its requester waits for it, and it expires': ['CertificateSigningRequest'],
   'only its deletion can fail': ['Namespace'],
 }

@@ -1,5 +1,6 @@
 /** The bounds on the images of a namespace, and the choice of old builds that make room for new ones. Pure. */
 import type { LoadedImage, LoadedImageSpec } from '../../crds/image/loaded-image.ts'
+import { isRecovered } from '../../crds/image/recovery.ts'
 import { isComposeBuild, splitReference } from '../../crds/image/reference.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { findImageUsers, type ImageUser } from '../../lib/images/usage.ts'
@@ -75,10 +76,11 @@ export function planRoom(request: RoomRequest, limits: ImageLimits, now: Date): 
 
 /** Those that nothing needs come before those that a rollback needs, and older ones before newer ones. */
 function listOldBuilds({ stored, incoming, users, keep }: RoomRequest, now: Date): LoadedImage[] {
-  const all = [...stored.map(({ spec }) => spec), ...incoming]
+  const removable = stored.filter((image) => !isRecovered(image))
+  const all = [...removable.map(({ spec }) => spec), ...incoming]
   const unused: LoadedImage[] = []
   const forRollback: LoadedImage[] = []
-  for (const image of stored.toSorted((a, b) => Date.parse(a.spec.loadedAt) - Date.parse(b.spec.loadedAt))) {
+  for (const image of removable.toSorted((a, b) => Date.parse(a.spec.loadedAt) - Date.parse(b.spec.loadedAt))) {
     const { spec } = image
     const imageUsers = findImageUsers(spec, users)
     const isOld = isComposeBuild(spec) || all.some((other) => supersedes(other, spec))

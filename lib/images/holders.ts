@@ -1,5 +1,6 @@
 /** Which machines store a loaded image, and which could. Pure. */
 import { isObsolete, type LoadedImage } from '../../crds/image/loaded-image.ts'
+import { isRecovered } from '../../crds/image/recovery.ts'
 import { hasAgentFeature, IMAGE_SHARING } from '../../crds/machine/agent-features.ts'
 import { isDraining } from '../../crds/machine/drain.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
@@ -26,6 +27,11 @@ export function selectBuild(images: readonly Image[], architecture: string | und
 
 export function holdsImage({ status }: Readonly<Machine>, imageId: string): boolean {
   return status?.loadedImages?.includes(imageId) ?? false
+}
+
+/** Such an image is reported, and does not expire. */
+export function isKeptAfterRestore(image: Image, machines: readonly Readonly<Machine>[]): boolean {
+  return isRecovered(image) && machines.some((machine) => holdsImage(machine, image.spec.id))
 }
 
 export function lacksDocker({ status }: Readonly<Machine>): boolean {

@@ -2,7 +2,7 @@
 import { currentImageStatus, type LoadedImage, type LoadedImageStatus } from '../../crds/image/loaded-image.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isMachineReady } from '../workloads/machine-state.ts'
-import { holdsImage } from './holders.ts'
+import { holdsImage, isKeptAfterRestore } from './holders.ts'
 
 /** An item of `flotilla image list -o json`. */
 export interface FleetImage {
@@ -19,6 +19,8 @@ export interface FleetImage {
   readonly usedBy: readonly string[]
   /** Present if the backup repository has the image. */
   readonly backup?: LoadedImageStatus['backup']
+  /** Present if the image is kept because it may be newer than the backup of a restored server. */
+  readonly recovered?: true
 }
 
 export function describeImages(records: readonly LoadedImage[], fleet: readonly Machine[]): FleetImage[] {
@@ -29,7 +31,8 @@ export function describeImages(records: readonly LoadedImage[], fleet: readonly 
     const holders = fleet.filter((machine) => holdsImage(machine, id))
     const machines = holders.filter(isMachineReady).map(toName)
     const offlineMachines = holders.filter((machine) => !isMachineReady(machine)).map(toName)
-    return { name: reference, id, architecture, sizeBytes, loadedAt, machines, offlineMachines, usage, usedBy, backup }
+    const image = { name: reference, id, architecture, sizeBytes, loadedAt, machines, offlineMachines, usage, usedBy }
+    return { ...image, backup, ...(isKeptAfterRestore(record, fleet) && { recovered: true }) }
   })
   return images.toSorted((a, b) => a.name.localeCompare(b.name))
 }

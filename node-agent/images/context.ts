@@ -6,7 +6,6 @@ import { isGeneratedBuild } from '../../crds/image/reference.ts'
 import { keyedLimiter, type Limiter, limiter } from '../../lib/async/limiter.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
-import { fieldEquals } from '../../lib/http/query.ts'
 import { matchesDigest, readSourceDigests, toDigestSelector } from '../../lib/images/source-digests.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
@@ -18,6 +17,7 @@ import { copyImage } from './copy.ts'
 import { createImageIntegrity, type ImageIntegrity } from './integrity/index.ts'
 import type { Inventory } from './inventory.ts'
 import { addPending, assignRecord, clearPending, type LocalStore } from './local-store.ts'
+import { listRecords } from './recovery.ts'
 import { createReservations, type Reservations } from './reservations.ts'
 
 export interface ContextOptions {
@@ -46,6 +46,8 @@ export interface ImageContext extends Pick<ContextOptions, 'client' | 'machineNa
   openStore(): Promise<LocalStore>
   /** Serializes changes to Docker's tags and the inventory. */
   readonly serialize: Limiter
+  /** All LoadedImages, from the server. */
+  listRecords(signal: AbortSignal): Promise<readonly LoadedImage[]>
   /** The LoadedImages with this normalized name, one per architecture. Rejects if the server does not respond soon. */
   lookUp(reference: string): Promise<readonly LoadedImage[]>
   /** Like `lookUp`, for a name with a digest. */
@@ -98,12 +100,11 @@ export function createImageContext(
     log.info({ image: image.spec.reference, source }, 'copied a loaded image')
     return source
   }
-  const lookUp: ImageContext['lookUp'] = async (reference) => {
-    const fieldSelector = fieldEquals('spec.reference', reference)
+  const recovery = { ...options, inventory, serialize }
+  const lookUp: ImageContext['lookUp'] = (reference) => {
     const isLoaded = isGeneratedBuild(reference) || inventory.findByReference(reference) !== undefined
     const timeoutMs = scaledTimeout(LOOKUP_TIMEOUT_MS[isLoaded ? 'loaded' : 'other'])
-    const list = (deadline: AbortSignal) => client.list(LoadedImage, { fieldSelector, signal: deadline })
-    return (await withDeadline(signal, timeoutMs, list)).items
+    return withDeadline(signal, timeoutMs, (deadline) => listRecords(recovery, reference, deadline))
   }
   return {
     client,
@@ -116,6 +117,7 @@ export function createImageContext(
     integrity,
     openStore,
     serialize,
+    listRecords: (stop) => listRecords(recovery, undefined, stop),
     lookUp,
     lookUpDigest: (name) => lookUpDigest(client, name, signal),
     isCopying: (id) => transfers.has(id),

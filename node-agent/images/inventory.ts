@@ -1,6 +1,7 @@
 /** The agent's durable record of the images that it received by a load or a copy. It removes and shares no others. */
 import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import type { ImageRecord } from '../../crds/image/recovery.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
@@ -14,6 +15,8 @@ export interface StoredImage {
   readonly references: readonly string[]
   /** See `readSourceDigests`. */
   readonly digests?: readonly string[] | undefined
+  /** The LoadedImages of `references`, which a restored server may lack. */
+  readonly records?: readonly ImageRecord[] | undefined
   /** When the image was loaded, until its LoadedImage has been seen. */
   readonly pendingSinceMs?: number | undefined
 }

@@ -3,6 +3,7 @@ import type { Readable } from 'node:stream'
 import type { ImageInfo as ImageSummary } from 'dockerode'
 import type { Logger } from 'pino'
 import { IMAGE_OWNER_LABEL, type LoadedImage, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
+import { toImageRecord } from '../../crds/image/recovery.ts'
 import { isGeneratedBuild, splitReference } from '../../crds/image/reference.ts'
 import { listArchivedImages } from '../../lib/images/archive.ts'
 import { matchesDigest, readSourceDigests } from '../../lib/images/source-digests.ts'
@@ -29,11 +30,11 @@ const NAMESPACE_PENDING_MS = 15 * 60_000
 
 /** Notes a loaded or copied image, which is then kept until its LoadedImage appears. */
 export async function addPending({ inventory }: LocalStore, id: string, localId: string): Promise<void> {
-  const { references = [], digests } = inventory.findById(id) ?? {}
+  const { references = [], digests, records } = inventory.findById(id) ?? {}
   const others = inventory.list().filter((image) => image.localId !== localId)
   // The containerd store can have one image under several IDs. The earlier ones lose their names and are collected.
-  const superseded = others.map((image) => (image.id === id ? { ...image, references: [] } : image))
-  await inventory.replace([{ id, localId, references, digests, pendingSinceMs: Date.now() }, ...superseded])
+  const superseded = others.map((image) => (image.id === id ? { ...image, references: [], records: [] } : image))
+  await inventory.replace([{ id, localId, references, digests, records, pendingSinceMs: Date.now() }, ...superseded])
 }
 
 /** Lets an image be collected, because no LoadedImage will name it. */
@@ -80,7 +81,8 @@ export async function assignName(
     if (stored.localId !== localId) return withoutReference(stored, reference)
     const references = [...new Set([...stored.references, reference])]
     const digests = [...new Set([...(stored.digests ?? []), ...newDigests])]
-    return { id, localId, references, ...(digests.length > 0 && { digests }) }
+    const records = record ? withRecord(stored, record) : stored.records
+    return { id, localId, references, records, ...(digests.length > 0 && { digests }) }
   }
   await inventory.replace(images.map(assign))
   return image
@@ -176,5 +178,12 @@ function isPending({ pendingSinceMs }: StoredImage, limitMs = PENDING_MS): boole
 }
 
 function withoutReference(image: StoredImage, reference: string): StoredImage {
-  return { ...image, references: image.references.filter((other) => other !== reference) }
+  const references = image.references.filter((other) => other !== reference)
+  return { ...image, references, records: image.records?.filter(({ spec }) => spec.reference !== reference) }
+}
+
+/** Sorted, so that a sync without changes writes nothing. */
+function withRecord({ records = [] }: StoredImage, record: Readonly<LoadedImage>): StoredImage['records'] {
+  const others = records.filter(({ spec }) => spec.reference !== record.spec.reference)
+  return [...others, toImageRecord(record)].toSorted((a, b) => (a.spec.reference < b.spec.reference ? -1 : 1))
 }

@@ -1,5 +1,5 @@
 /** Brings the images of this machine in line with the LoadedImages. */
-import { isObsolete, LoadedImage } from '../../crds/image/loaded-image.ts'
+import { isObsolete, type LoadedImage } from '../../crds/image/loaded-image.ts'
 import { selectBuild } from '../../lib/images/holders.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 import { machineArchitecture } from '../machine/facts.ts'
@@ -20,11 +20,11 @@ export async function syncImages(
   options: SyncOptions,
   signal: AbortSignal,
 ): Promise<LoadedImage[] | undefined> {
-  const { client, inventory, integrity, serialize } = context
+  const { inventory, integrity, serialize } = context
   for (const { localId } of inventory.list()) await integrity.check(localId, 'once')
   const inventoryBefore = inventory.list()
   // A cache could lack a LoadedImage that a container start has already seen, and the image would be deleted.
-  const { items } = await client.list(LoadedImage, { signal })
+  const items = await context.listRecords(signal)
   const builds = [...groupBy(items, ({ spec }) => spec.reference).values()].flatMap(
     (images) => selectBuild(images, machineArchitecture()) ?? [],
   )

@@ -6,7 +6,10 @@
 import { BackupRepository, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
 import { isFinished as isBackupFinished, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { DNSName } from '../../../crds/dns/dns-name.ts'
-import { EndpointSlice, PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
+import { LoadedImage } from '../../../crds/image/loaded-image.ts'
+import { RECOVERED, RESTORES, RESTORES_NAMESPACE, readRestores } from '../../../crds/image/recovery.ts'
+import { isComposeBuild } from '../../../crds/image/reference.ts'
+import { EndpointSlice, Namespace, PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
 import { Lease, NODE_LEASES } from '../../../crds/kubernetes/lease.ts'
 import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { withoutDrain } from '../../../crds/machine/drain.ts'
@@ -34,6 +37,9 @@ type Backup = Pick<VerifiedSnapshot, 'revision' | 'storedFiles'>
 const SECRET_KEY = storeKey(Secret, REPOSITORY_SECRET.namespace, REPOSITORY_SECRET.name)
 const SERVER_SLICES_PREFIX = storeKey(EndpointSlice, 'default', SERVER_SLICES)
 const MACHINE_LEASES_PREFIX = storeKey(Lease, NODE_LEASES, '')
+const RESTORES_KEY = storeKey(Namespace, undefined, RESTORES_NAMESPACE)
+/** A machine that stays off during more restores than this loses the images of the first. */
+const MAX_RESTORES = 3
 const INTERRUPTED = 'the server was restored from a backup in which this was unfinished'
 
 export class Safeguards {
@@ -79,6 +85,8 @@ export class Safeguards {
     if (item.key.startsWith(kindPrefix(Upgrade))) return edit(item, this.#cancelUpgrade)
     if (item.key.startsWith(kindPrefix(Machine))) return edit(item, this.#cancelDrainRequest)
     if (item.key.startsWith(kindPrefix(DNSName))) return edit(item, this.#disownName)
+    if (item.key.startsWith(kindPrefix(LoadedImage))) return edit(item, this.#suspendExpiry)
+    if (item.key === RESTORES_KEY) return edit(item, this.#recordLostLoads)
     if (item.key.startsWith(SERVER_SLICES_PREFIX)) return edit(item, this.#forgetServers)
     if (item.key.startsWith(kindPrefix(Unit))) this.#observeUnit(parse(item))
     if (item.key.startsWith(MACHINE_LEASES_PREFIX)) this.#observeLease(parse(item))
@@ -113,6 +121,21 @@ export class Safeguards {
 
   readonly #markRestored = ({ metadata }: PersistentVolume): void => {
     metadata.annotations = { ...metadata.annotations, [RESTORED_FROM]: `${this.#backup.revision}@${this.#time}` }
+  }
+
+  /** The image may have been deployed since. */
+  readonly #suspendExpiry = ({ metadata, spec, status }: LoadedImage): void => {
+    const usage = status?.usage ?? 'New'
+    const isExpiring = usage === 'Obsolete' || (usage === 'New' && isComposeBuild(spec))
+    if (isExpiring) metadata.annotations = { ...metadata.annotations, [RECOVERED]: this.#time }
+  }
+
+  /** Lets the machines return the images that were loaded since. */
+  readonly #recordLostLoads = (namespace: Namespace): void => {
+    const backupRevision = Number(this.#backup.revision)
+    const restores = [...readRestores(namespace), { time: this.#time, backupRevision, known: [] }]
+    const { metadata } = namespace
+    metadata.annotations = { ...metadata.annotations, [RESTORES]: JSON.stringify(restores.slice(-MAX_RESTORES)) }
   }
 
   /** Agents of release 0.3.0 do not know `readOnly`, and would take the backup. */

@@ -19,6 +19,7 @@ import { bundleExpiryMs, describeExpiry, KEYRING_WARNING_MS, MAX_WARNING_MS } fr
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { PartialObject, View } from '../view.ts'
 import { findExpiringCertificates } from './ingress.ts'
+import { findRecoveredImages } from './recovered-images.ts'
 import { checkResize } from './resize.ts'
 import { isOfKind, toObjectRef, type Warning } from './result.ts'
 import { describeExcess } from './volume.ts'
@@ -39,7 +40,8 @@ export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
     ...listUserTokens(view),
   ]
   const found = objects.flatMap((object) => checkObject(object, view).map((warning) => toProblem(object, warning)))
-  return found.filter(({ cause }) => !NOTICE_REASONS.includes(cause.reason))
+  const images = findRecoveredImages(view).map(([image, warning]) => toProblem(image, warning))
+  return [...found.filter(({ cause }) => !NOTICE_REASONS.includes(cause.reason)), ...images]
 }
 
 export function findMachineNotices(view: View): Notice[] {

@@ -18,6 +18,7 @@ import type { AgentProxy } from '../subresources/agent-proxy.ts'
 import { bind } from '../subresources/binding.ts'
 import { evict } from '../subresources/eviction.ts'
 import { getRevisions, historyVerbOf, objectTargetOf, postUndo } from '../subresources/history.ts'
+import { isImageRecovery, serveImageRecovery } from '../subresources/image-recovery.ts'
 import { isNamespaceImages, serveNamespaceImages } from '../subresources/namespace-images.ts'
 import { createToken } from '../subresources/token-request.ts'
 import { type AuthorizedSetAction, authorizeSetAction, serveSetAction } from '../subresources/unit-set-action.ts'
@@ -78,6 +79,8 @@ export async function resourceRoutes(app: FastifyInstance, options: ResourceOpti
           return serveSetAction(options.resources.registry, options.userEvents, plan.setAction, request, reply)
         if (isNamespaceImages(plan.target))
           return serveNamespaceImages({ ...plan, registry: options.resources.registry, reply }, plan.verb)
+        if (isImageRecovery(plan.target))
+          return serveImageRecovery({ ...plan, registry: options.resources.registry, request, reply }, plan.verb)
         if (options.proxy.handles(plan.target)) return forwardToAgent(options, plan, request, reply)
         return serveResource(options.resources, plan, request, reply)
       },
@@ -93,7 +96,8 @@ function planResource(
   const { target, query } = record
   if (target === undefined) return authorizeUnrouted(access, request)
   const verb = verbOf(method, target, query)
-  if (isNamespaceImages(target)) return { target, query, verb, guard: access.authorize(raw, verb, target) }
+  if (isNamespaceImages(target) || isImageRecovery(target))
+    return { target, query, verb, guard: access.authorize(raw, verb, target) }
   if (proxy.handles(target)) {
     const setAction = authorizeSetAction({ registry, access }, raw, target, query)
     if (setAction) return { target, query, verb, guard: undefined, setAction }

@@ -5,9 +5,10 @@ import {
   type LoadedImage,
   type LoadedImageStatus,
 } from '../../../crds/image/loaded-image.ts'
+import { isRecovered } from '../../../crds/image/recovery.ts'
 import { isComposeBuild } from '../../../crds/image/reference.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { canReceiveCopy, holdsImage, isLastingHolder } from '../../../lib/images/holders.ts'
+import { canReceiveCopy, holdsImage, isKeptAfterRestore, isLastingHolder } from '../../../lib/images/holders.ts'
 import { type ImageUser, nameUsers } from '../../../lib/images/usage.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { supersedes } from '../../images/limits.ts'
@@ -27,12 +28,14 @@ export function planStatus(
   all: readonly Image[],
   users: readonly ImageUser[],
   now: Date,
+  machines: readonly Readonly<Machine>[] = [],
 ): LoadedImageStatus {
   const before = currentImageStatus(image)
   const active = users.filter(({ isRevision }) => !isRevision)
   let usage: LoadedImageStatus['usage']
   if (users.length === 0) usage = classifyUnused(image, all, now)
   else usage = active.length > 0 ? 'InUse' : 'Rollback'
+  if (usage === 'Obsolete' && isKeptAfterRestore(image, machines)) usage = 'Unused'
   return {
     usage,
     since: before?.usage === usage ? before.since : now.toISOString(),
@@ -47,7 +50,8 @@ function classifyUnused(image: Image, all: readonly Image[], now: Date): LoadedI
   const { usage = 'New', since = now.toISOString() } = currentImageStatus(image) ?? {}
   const isGenerated = isComposeBuild(image.spec)
   if (usage === 'New') return isGenerated && now.getTime() - Date.parse(since) >= NEW_BUILD_MS ? 'Obsolete' : 'New'
-  return isGenerated || all.some((other) => supersedes(other.spec, image.spec)) ? 'Obsolete' : 'Unused'
+  const isSuperseded = all.some((other) => !isRecovered(other) && supersedes(other.spec, image.spec))
+  return isGenerated || isSuperseded ? 'Obsolete' : 'Unused'
 }
 
 export function isExpired({ usage, since }: LoadedImageStatus, now: Date): boolean {

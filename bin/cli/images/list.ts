@@ -36,6 +36,10 @@ export async function printImages(
   const now = new Date()
   const rows = images.map((image) => ({ cells: formatCells(image, now) }))
   await out.write(tablePrinter(COLUMNS, { paint: out.paint }).print(rows))
+  if (images.some(({ recovered }) => recovered))
+    out.note(
+      `Recovered images may be newer than the server's restored backup; deploy them, or run "flotilla image remove NAME${scope}"`,
+    )
   const unavailable = images.filter(({ machines }) => machines.length === 0)
   const restorable = unavailable.filter(({ backup }) => backup).map(({ name }) => name)
   if (restorable.length > 0)
@@ -61,7 +65,7 @@ function formatCells(image: FleetImage, now: Date): string[] {
     formatBytes(image.sizeBytes),
     age(image.loadedAt, now),
     abbreviateList(holders, 4, ',') || '<none>',
-    image.usage,
+    image.recovered ? 'Recovered' : image.usage,
     abbreviateList(image.usedBy, 2, ',') || '<none>',
     image.backup ? `${age(image.backup.time, now)} ago` : '<none>',
   ]

@@ -1,11 +1,14 @@
 // deadline: 90 s
 /** Loaded images on two machines with their own Docker. */
+import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
+import { IMAGE_RECOVERY, toImageRecord } from '../../../crds/image/recovery.ts'
 import { CronJob, LoadedImage, Machine, Namespace, Pod, Secret } from '../../../crds/index.ts'
 import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../../crds/kubernetes/compose-labels.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
+import type { FleetImage } from '../../../lib/images/listing.ts'
 import { recordName } from '../../../lib/images/record-name.ts'
 import { machineArchitecture } from '../../../node-agent/machine/facts.ts'
 import { connectAsMachine } from '../../support/api/machine-client.ts'
@@ -15,6 +18,7 @@ import { buildImageArchive } from '../../support/pods/image-archive.ts'
 import { type ImageRegistry, startImageRegistry } from '../../support/pods/image-registry.ts'
 import { type ExtraMachine, isReady, type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
@@ -223,6 +227,70 @@ test('a loaded image is provided while the API server is down', async () => {
     resolvedId = (await m1.loadedImages.resolve('offline', () => {}))?.id
   })
   assert.is(resolvedId, id)
+})
+
+test('a restored server recovers later images from the machines, except removed and forged ones', async () => {
+  const build = (name: string, version = '') => buildImageArchive(name, name + version)
+  const [dropped, older, newer] = [build('dropped:1'), build('again:1', 'old'), build('again:1', 'new')]
+  const [later, owned] = [build('later:1'), build('owned:1')]
+  const findRecord = async (reference: string) => {
+    const { items } = await m1.admin.list(LoadedImage, { fieldSelector: `spec.reference=${reference}` })
+    return toImageRecord(items[0] as LoadedImage)
+  }
+  const listRecovered = async (): Promise<string[]> => {
+    const items: FleetImage[] = JSON.parse((await image('list', '-o', 'json')).stdout)
+    return items.filter(({ recovered }) => recovered).map(({ name }) => name)
+  }
+  const awaitRecovered = (...names: string[]) =>
+    until(
+      async () => {
+        assert.is((await listRecovered()).join(), names.join())
+        return true
+      },
+      { what: names.join() },
+    )
+  for (const { bytes } of [dropped, older]) await load(bytes)
+  const droppedRecord = await findRecord('dropped:1')
+  await image('remove', 'dropped:1')
+  await image('remove', 'job:1')
+  const file = join(tempDir(), 'backup')
+  assert.is((await runCommand(['backup', file], m1.server)).code, 0)
+  for (const { bytes } of [newer, later]) await load(bytes, '-m', 'm1')
+  await m1.admin.create(Namespace, { metadata: { name: 'shop' } })
+  assert.is((await load(owned.bytes, '-n', 'shop')).code, 0)
+  const laterRecord = await findRecord('later:1')
+
+  await m1.restartServer(async () => {
+    const { code, stderr } = await runCommand(['restore', file, '--data-dir', m1.server.dataDir, '--force'], m1.server)
+    assert.is(code, 0, stderr)
+  })
+  // Unlike an agent, the fixture reports its images only when they change.
+  for (const [name, { loadedImages }] of Object.entries({ m1, m2 })) {
+    const body = { status: { loadedImages: loadedImages.heldIds() } }
+    await m1.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body })
+  }
+  const ownedName = 'flotilla.invalid/shop/owned:1'
+  await awaitRecovered('again:1', ownedName, 'later:1')
+  assert.match((await runCommand(['status', '--all'], m1.server)).stdout, /was restored: again:1, later:1/)
+  await createPod('again', 'm2', 'again:1')
+  assert.is(await runningImageId('again'), newer.id)
+  await awaitRecovered(ownedName, 'later:1')
+  await m1.admin.create(Namespace, { metadata: { name: 'shop' } })
+  assert.match((await image('list', '-n', 'shop')).stdout, /owned:1 .* Recovered/)
+  assert.is((await image('remove', 'later:1')).stdout, 'later:1 removed\n')
+  await until(async () => !(await m1.dockerd.engine.image(later.id)), { what: 'the removal' })
+
+  // A machine that was off offers its records later.
+  const { client } = await connectAsMachine(m1.server, 'm9')
+  const offer = (body: typeof laterRecord, name = body.metadata.name) =>
+    client.post(LoadedImage, name, { subresource: IMAGE_RECOVERY, body }).catch((error) => error)
+  const forged = { ...laterRecord, spec: { ...laterRecord.spec, reference: 'postgres:18' } }
+  const answers = [await offer(laterRecord), await offer(droppedRecord), await offer(forged, recordName(forged.spec))]
+  await client.close()
+  assert.equal(
+    [isApiError(answers[0], 409), isApiError(answers[1], 409), isApiError(answers[2], 422)],
+    [true, true, true],
+  )
 })
 
 test.run()
