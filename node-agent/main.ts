@@ -69,7 +69,8 @@ import { createVolumeStreams } from './volume-transfers/streams.ts'
 export async function runAgent(options: AgentOptions): Promise<void> {
   const { client, name, driver, dataDir, renewal, leaseDurationMs = DEFAULT_LEASE_DURATION_MS, log, signal } = options
   const machineOptions = { ...options, machineName: name }
-  const pressure = await openPressureMonitor(options)
+  const copies = createDataCopies(machineOptions)
+  const pressure = await openPressureMonitor({ ...options, listCopies: copies.informer.list })
   await guardName(options)
   const stopping = new AbortController()
   const manager = initialSubsystemState()
@@ -79,7 +80,6 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const uploads = createUploads()
   const restartGuard = createRestartGuard()
   const loadedImages = openLoadedImages({ ...machineOptions, events, logArchive, restartGuard })
-  const copies = createDataCopies(machineOptions)
   const { informer: records, checkRollback, noteEarlyErasure } = copies
   const { usage, load, traffic } = createMeters(options, manager, identities, copies)
   const stateCopies = await openStateCopies({ ...machineOptions, records, checkRollback, noteEarlyErasure })

@@ -5,7 +5,9 @@
 
 import { type Identity, machineOf } from '../../crds/access/identity.ts'
 import { changesOnlyTestResult } from '../../crds/backup/restore-test.ts'
+import type { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { changesOnlyReport, isCheckRequest, isMachineRecord } from '../../crds/machine/data-copy.ts'
+import { userVolumeMachine } from '../../crds/machine/volume-affinity.ts'
 import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/machine/volume-directories.ts'
 import { changesOnlyProgress } from '../../crds/machine/volume-transfer.ts'
 import { type Condition, type PathRule, type ResourceRule, rolesOf, SUPERUSER } from './fixed-roles.ts'
@@ -114,7 +116,11 @@ export function meetsCondition(identity: Identity, condition: Condition, object:
   // A machine may only confirm a requested deletion, or delete its own mirror pod.
   if (condition === 'ends-pod')
     return spec?.nodeName === machine && (metadata?.deletionTimestamp !== undefined || isMirrorOn(machine, object))
-  if (condition === 'holds-volume') return metadata?.annotations?.[DIRECTORY_MACHINE] === machine
+  if (condition === 'holds-volume')
+    return (
+      (metadata?.annotations?.[DIRECTORY_MACHINE] ?? (spec && userVolumeMachine(object as PersistentVolume))) ===
+      machine
+    )
   // A machine confirms that it removed the directory of a released volume.
   if (condition === 'ends-volume')
     return (

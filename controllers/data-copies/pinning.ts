@@ -1,7 +1,7 @@
 /** Pins a `local` or `hostPath` volume to the machine of its current copy, if its node affinity does not. Pure. */
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
-import { isDeclaredShared, PINNED_TO, pinnedMachine } from '../../crds/machine/volume-affinity.ts'
+import { isDeclaredShared, namedMachine, PINNED_TO, pinnedMachine } from '../../crds/machine/volume-affinity.ts'
 import { type Copy, findCurrent } from '../../lib/data-copies/copies.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import { findVolume, type Observed, type Volume } from './observed.ts'
@@ -9,7 +9,6 @@ import type { Step } from './steps.ts'
 
 /** Volume annotation: keeps a later drain or rollout, which may leave pods on only one machine, from pinning it. */
 const USED_ON_SEVERAL = 'flotilla.dev/used-on-several-machines'
-const NAME_KEYS: readonly string[] = ['metadata.name', 'kubernetes.io/hostname']
 
 export function pinVolume(observed: Observed): Step | undefined {
   const copy = findCurrent(observed.copies)
@@ -49,17 +48,7 @@ function chooseMachine({ spec, status }: Copy, volume: Volume, observed: Observe
   if (pinned !== undefined || isLocal === undefined) return pinned
 
   const isUsedElsewhere = listPodMachines(observed).some((name) => name !== spec.machineName)
-  return namesOneMachine(volume) || isUsedElsewhere ? undefined : spec.machineName
-}
-
-/** Any other affinity, such as `disk=ssd`, can match a further machine at any time. */
-function namesOneMachine({ spec }: Volume): boolean {
-  const [term, ...otherTerms] = spec.nodeAffinity?.required?.nodeSelectorTerms ?? []
-  if (term === undefined || otherTerms.length > 0) return false
-  const requirements = [...(term.matchExpressions ?? []), ...(term.matchFields ?? [])]
-  return requirements.some(
-    ({ key, operator, values }) => NAME_KEYS.includes(key) && operator === 'In' && values?.length === 1,
-  )
+  return namedMachine(volume) !== undefined || isUsedElsewhere ? undefined : spec.machineName
 }
 
 function isMeantForManyMachines({ claim, pods }: Observed): boolean {

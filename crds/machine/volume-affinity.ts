@@ -12,6 +12,7 @@ type Terms = NonNullable<Affinity['required']>['nodeSelectorTerms']
 export const PINNED_TO = 'flotilla.dev/pinned-to'
 /** Volume annotation: `true` declares that the path has the same data on every machine. */
 export const SHARED_PATH = 'flotilla.dev/shared-path'
+const NAME_KEYS: readonly string[] = ['metadata.name', 'kubernetes.io/hostname']
 
 export function isDeclaredShared({ metadata }: Readonly<PersistentVolume>): boolean {
   return metadata.annotations?.[SHARED_PATH] === 'true'
@@ -19,6 +20,23 @@ export function isDeclaredShared({ metadata }: Readonly<PersistentVolume>): bool
 
 export function pinnedMachine(volume: Readonly<PersistentVolume>): string | undefined {
   return isDeclaredShared(volume) ? undefined : volume.metadata.annotations?.[PINNED_TO]
+}
+
+/** The machine that the node affinity names. Any other affinity, such as `disk=ssd`, can match a further one at any time. */
+export function namedMachine({ spec }: Readonly<PersistentVolume>): string | undefined {
+  const [term, ...otherTerms] = spec.nodeAffinity?.required?.nodeSelectorTerms ?? []
+  if (term === undefined || otherTerms.length > 0) return undefined
+  const requirements = [...(term.matchExpressions ?? []), ...(term.matchFields ?? [])]
+  const naming = requirements.find(
+    ({ key, operator, values }) => NAME_KEYS.includes(key) && operator === 'In' && values?.length === 1,
+  )
+  return naming?.values?.[0]
+}
+
+/** The only machine that can use a `local` or `hostPath` volume. Undefined for other types. */
+export function userVolumeMachine(volume: Readonly<PersistentVolume>): string | undefined {
+  const isUserVolume = (volume.spec.local ?? volume.spec.hostPath) !== undefined
+  return isUserVolume ? (pinnedMachine(volume) ?? namedMachine(volume)) : undefined
 }
 
 /** The terms of the node affinity, narrowed to the pinned machine. Undefined if every machine can use the volume. */

@@ -126,11 +126,17 @@ interface Annotated {
 
 /** Whether a write changes nothing but the directory's state, size and successor, which a machine may change. */
 export function changesOnlyDirectoryState(current: Annotated, next: Annotated): boolean {
+  // Of a `local` or `hostPath` volume, a machine reports only the size.
+  const isProvisioned = current.metadata?.annotations?.[DIRECTORY_MACHINE] !== undefined
   const rest = ({ metadata, ...object }: Annotated) => ({
     ...object,
     metadata: {
       ...metadata,
-      annotations: { ...metadata?.annotations, [DIRECTORY_STATE]: '', [USED_BYTES]: '', [SUPERSEDED_BY]: '' },
+      annotations: {
+        ...metadata?.annotations,
+        [USED_BYTES]: '',
+        ...(isProvisioned && { [DIRECTORY_STATE]: '', [SUPERSEDED_BY]: '' }),
+      },
       managedFields: undefined,
       resourceVersion: undefined,
     },

@@ -1,17 +1,20 @@
 /** Measures the machine's free memory and disk, and derives the MemoryPressure and DiskPressure conditions. */
 
 import { access, constants, statfs } from 'node:fs/promises'
-import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import { isWithin } from '../../../crds/backup/state-directories.ts'
 import { PRESSURES, type Pressure } from '../../../crds/machine/machine-pressure.ts'
 import type { MachineWarning } from '../../../crds/machine/machine-warnings.ts'
 import type { NewCondition } from '../../../lib/controller/conditions.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
+import type { Copy } from '../../../lib/data-copies/copies.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { type Clock, sleep, systemClock } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { openCgroups } from '../../stats/cgroups.ts'
 import type { DockerDirectories } from '../docker-directories.ts'
+import { volumesRoot } from '../volumes/presence.ts'
+import { requireResponsive } from '../volumes/responsive.ts'
 import { type FileSystem, findLowDisk } from './low-disk.ts'
 import { findShortages, formatAmount, parseThresholds, type Readings, type Shortage, SIGNALS } from './thresholds.ts'
 
@@ -19,6 +22,8 @@ interface MonitorOptions {
   readonly dataDir: string
   /** See `parseThresholds`. */
   readonly evictionHard?: string | undefined
+  /** The disks of these copies are watched too. */
+  readonly listCopies?: () => readonly Copy[]
   readonly clock?: Clock
 }
 
@@ -49,7 +54,7 @@ const REASONS = {
 
 /** Resolves after the first measurement. Rejects if `evictionHard` is invalid. */
 export async function openPressureMonitor(options: MonitorOptions): Promise<PressureMonitor> {
-  const { dataDir, evictionHard, clock = systemClock } = options
+  const { dataDir, evictionHard, listCopies = () => [], clock = systemClock } = options
   const thresholds = parseThresholds(evictionHard)
   const listeners = new Set<() => void>()
   const latest = new Map<Pressure, { readonly shortage: Shortage; readonly atMs: number }>()
@@ -72,7 +77,7 @@ export async function openPressureMonitor(options: MonitorOptions): Promise<Pres
   let diskWarning: MachineWarning | undefined
   const checkDisks = async (): Promise<void> => {
     const before = diskWarning
-    diskWarning = findLowDisk(await readFileSystems(dataDir, docker), thresholds, before !== undefined)
+    diskWarning = findLowDisk(await readFileSystems(dataDir, docker, listCopies()), thresholds, before !== undefined)
     if (!isDeepStrictEqual(before, diskWarning)) for (const listener of listeners) listener()
   }
   await Promise.all([measure(), checkDisks()])
@@ -115,20 +120,33 @@ export async function readDisk(name: 'nodefs' | 'imagefs', path: string): Promis
 }
 
 /** Omits those that are missing, unresponsive or read-only. The root of an image-based OS is always full. */
-async function readFileSystems(dataDir: string, docker: DockerDirectories): Promise<FileSystem[]> {
+async function readFileSystems(
+  dataDir: string,
+  docker: DockerDirectories,
+  copies: readonly Copy[],
+): Promise<FileSystem[]> {
   const locations: Omit<FileSystem, 'stats'>[] = [
     { path: dataDir, role: 'nodefs' },
     { path: docker.data, role: 'imagefs' },
     { path: docker.images, role: 'imagefs' },
-    { path: join(dataDir, 'agent', 'volumes') },
+    { path: volumesRoot(dataDir) },
     { path: '/' },
+    ...listDataPaths(copies, dataDir).map((path) => ({ path })),
   ]
   const read = async (location: Omit<FileSystem, 'stats'>): Promise<FileSystem> => {
+    await requireResponsive(location.path)
     await access(location.path, constants.W_OK)
     return { ...location, stats: await statfs(location.path) }
   }
   const reads = locations.map((location) => withDeadline(undefined, STATFS_MS, () => read(location)).catch(() => []))
   return (await Promise.all(reads)).flat()
+}
+
+/** Those of `local` and `hostPath` volumes and of Units, which may be on any disk. */
+function listDataPaths(copies: readonly Copy[], dataDir: string): string[] {
+  const inUse = copies.filter(({ status }) => status?.role === 'Current' && status.report?.state === 'Present')
+  const paths = inUse.flatMap(({ status }) => status?.report?.paths ?? [])
+  return [...new Set(paths)].filter((path) => !isWithin(path, volumesRoot(dataDir)))
 }
 
 /** A machine that is itself a container is also bound by the limit of its root cgroup. */
