@@ -68,6 +68,7 @@ export function createDrain(options: DrainOptions): Runnable {
     clock,
     log,
     listDestinations: (pod) => options.withCluster((cluster) => listDestinations(podName(pod), cluster)),
+    findMachine: (name) => machines.get(name),
     onFinished: (): void => controller.enqueue(ROUND),
   })
   let interest = interestOf({ machines: [], units: [] })

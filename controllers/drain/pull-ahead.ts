@@ -6,14 +6,17 @@ import { once } from 'node:events'
 import type { Logger } from 'pino'
 import { CONFIG_HASH } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import { hasAgentFeature, IMAGE_PULLS } from '../../crds/machine/agent-features.ts'
+import { hasAgentFeature, IMAGE_PULLS, PULLED_IMAGE_COPIES } from '../../crds/machine/agent-features.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { PullRequest } from '../../lib/agent-api/image-pulls.ts'
 import type { Sockets } from '../../lib/client/websocket.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import { isRegistryOutage } from '../../lib/images/pulled-copies.ts'
 import { MAX_REGISTRY_REFUSALS, requestPull } from '../../lib/images/request-pull.ts'
 import type { Clock } from '../../lib/time/clock.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
 import { podName } from '../../lib/workloads/draining-pods.ts'
+import { copyPulledImage } from './copy-image.ts'
 
 interface PullOptions {
   readonly client: Sockets
@@ -21,6 +24,7 @@ interface PullOptions {
   readonly log: Logger
   /** The machines that accept the pod's replacement, starting with the scheduler's choice. */
   readonly listDestinations: (pod: Readonly<Pod>) => readonly Readonly<Machine>[]
+  readonly findMachine: (name: string) => Readonly<Machine> | undefined
   readonly onFinished: () => void
 }
 
@@ -87,25 +91,29 @@ function isOutdated(attempt: Attempt, target: string, machines: readonly string[
 
 /** Tries the machines until one has the image, which the scheduler then prefers. Never rejects. */
 async function runAttempt(
-  { client, clock, log, onFinished }: PullOptions,
+  options: PullOptions,
   attempt: Attempt,
   pod: Readonly<Pod>,
   machines: readonly string[],
 ): Promise<void> {
+  const { client, clock, log, onFinished } = options
   const { signal } = attempt.cancellation
-  const { namespace = '', annotations } = pod.metadata
-  const { image = '', imagePullPolicy = 'IfNotPresent' } = pod.spec.containers[0] ?? {}
+  const { namespace = '' } = pod.metadata
+  const wanted = toPullRequest(pod)
+  const cutOff: string[] = []
   let refusalCount = 0
+  let isProvided = false
   for (const machine of machines) {
     const sparesRegistry = refusalCount >= MAX_REGISTRY_REFUSALS
-    if (sparesRegistry && imagePullPolicy === 'Always') break
-    const policy = sparesRegistry ? 'Never' : (imagePullPolicy as PullRequest['policy'])
-    const request = { image, policy, configHash: annotations?.[CONFIG_HASH] }
+    if (sparesRegistry && wanted.policy === 'Always') break
+    const request: PullRequest = sparesRegistry ? { ...wanted, policy: 'Never' } : wanted
     attempt.pullingOn = machine
     try {
       const { refusal } = await requestPull(client, { namespace, machine, request }, signal)
       attempt.refusals.set(machine, refusal && `${machine} cannot pull its image: ${refusal}`)
+      isProvided = refusal === undefined
       if (refusal === undefined) break
+      if (isRegistryOutage(refusal)) cutOff.push(machine)
       refusalCount++
     } catch (err) {
       if (signal.aborted) return
@@ -113,7 +121,44 @@ async function runAttempt(
       attempt.refusals.set(machine, undefined)
     }
   }
+  // With the policy Always, the replacement would not start without the registry.
+  if (!isProvided && wanted.policy === 'IfNotPresent') await copyFromDrained(options, attempt, pod, cutOff)
+  if (signal.aborted) return
   attempt.pullingOn = undefined
   attempt.expiresAtMs = clock.monotonicMs() + (refusalCount > 0 ? RETRY_MS : SUCCESS_VALID_MS)
   onFinished()
+}
+
+/** Copies the image to the first of `machines`, which cannot reach its registry, that accepts it. Never rejects. */
+async function copyFromDrained(
+  { client, findMachine }: PullOptions,
+  attempt: Attempt,
+  pod: Readonly<Pod>,
+  machines: readonly string[],
+): Promise<void> {
+  const { signal } = attempt.cancellation
+  const { namespace = '' } = pod.metadata
+  const { nodeName: from = '' } = pod.spec
+  const request = toPullRequest(pod)
+  const canCopy = (name: string): boolean => hasAgentFeature(findMachine(name) ?? {}, PULLED_IMAGE_COPIES)
+  for (const machine of canCopy(from) ? machines.filter(canCopy) : []) {
+    attempt.pullingOn = machine
+    try {
+      await copyPulledImage(client, { namespace, image: request.image, from, to: machine }, signal)
+      // This checks the architecture, and reserves the copy.
+      const { refusal } = await requestPull(client, { namespace, machine, request }, signal)
+      if (refusal !== undefined) throw new Error(refusal)
+      attempt.refusals.set(machine, undefined)
+      return
+    } catch (error) {
+      if (signal.aborted) return
+      const failure = `the copy from ${from} failed too: ${errorMessage(error)}`
+      attempt.refusals.set(machine, `${attempt.refusals.get(machine)}; ${failure}`)
+    }
+  }
+}
+
+function toPullRequest({ metadata, spec }: Readonly<Pod>): PullRequest {
+  const { image = '', imagePullPolicy = 'IfNotPresent' } = spec.containers[0] ?? {}
+  return { image, policy: imagePullPolicy as PullRequest['policy'], configHash: metadata.annotations?.[CONFIG_HASH] }
 }

@@ -19,6 +19,9 @@ export const IMAGE_LAYERS = 'ImageLayers'
 /** Resolves and pulls an image on request, before a pod needs it. */
 export const IMAGE_PULLS = 'ImagePulls'
 
+/** Sends a pulled image for a drain, and runs such a copy. */
+export const PULLED_IMAGE_COPIES = 'PulledImageCopies'
+
 /** Runs pods as the kubelet of Kubernetes 1.34 does. It decides the version that the Node reports. */
 export const KUBELET_1_34 = 'Kubelet1.34'
 
@@ -48,6 +51,7 @@ export const AGENT_FEATURES: readonly string[] = [
   IMAGE_SHARING,
   IMAGE_LAYERS,
   IMAGE_PULLS,
+  PULLED_IMAGE_COPIES,
   KUBELET_1_34,
   SHARED_NETWORK_NAMES,
   RESTART_POLICIES,

@@ -14,6 +14,11 @@ export const LOAD_NAMESPACE = 'namespace'
 export const PARTIAL_LOAD = 'partial'
 /** A parameter that replaces the archive of a load: the name of a LoadedImage to copy from a machine that reports it. */
 export const COPY_IMAGE = 'copy'
+/**
+ * A parameter that turns a load into an export: the name of a pulled image, which `LOAD_NAMESPACE` must be able to pull.
+ * With `format=id` the agent writes its ID, and otherwise its compressed archive.
+ */
+export const SEND_PULLED = 'sendPulled'
 /** The failure of a load that the client should repeat. Clients match this text. */
 export const RESEND_ARCHIVE = 'its copy of the image was damaged and has been removed; load the archive again'
 /** Writes the archive of the loaded image with the ID in the parameter `id` to stdout. */

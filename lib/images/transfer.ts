@@ -32,6 +32,11 @@ export function machineSource(
   query: ExportQuery = {},
 ): ArchiveSource {
   const path = `${objectPath(LOADED_IMAGES, metadata.name)}/${IMAGE_ARCHIVE}?${new URLSearchParams({ machine, ...query })}`
+  return sessionSource(client, path)
+}
+
+/** The output of an agent's session. */
+export function sessionSource(client: Sockets, path: string): ArchiveSource {
   return async (output, signal) => {
     const stdout = async (chunk: Buffer): Promise<void> => {
       if (!output.destroyed && !output.write(chunk)) await drained(output)

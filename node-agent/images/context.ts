@@ -12,11 +12,11 @@ import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { LogArchive } from '../logs/archive.ts'
 import type { RestartGuard } from '../network/docker/restart-guard.ts'
 import { type Engine, type ImageInfo, openEngine } from '../pods/engine.ts'
-import { type AnonymousPulls, openAnonymousPulls } from './anonymous-pulls.ts'
 import { copyImage } from './copy.ts'
 import { createImageIntegrity, type ImageIntegrity } from './integrity/index.ts'
 import type { Inventory } from './inventory.ts'
 import { addPending, assignRecord, clearPending, type LocalStore } from './local-store.ts'
+import { openPullRecords, type PullRecords } from './pull-records.ts'
 import { listRecords } from './recovery.ts'
 import { createReservations, type Reservations } from './reservations.ts'
 
@@ -38,7 +38,10 @@ export interface CopiedImage {
 }
 
 export interface ImageContext extends Pick<ContextOptions, 'client' | 'machineName' | 'dataDir' | 'log'> {
-  readonly anonymousPulls: AnonymousPulls
+  /** Docker's IDs of the images that needed no login. Any namespace may build on their layers. */
+  readonly anonymousPulls: PullRecords
+  /** The `toPrivatePull` of each pull with a login. */
+  readonly privatePulls: PullRecords
   readonly reservations: Reservations
   readonly integrity: ImageIntegrity
   readonly inventory: Inventory
@@ -111,7 +114,8 @@ export function createImageContext(
     machineName,
     dataDir,
     log,
-    anonymousPulls: openAnonymousPulls(dataDir, log),
+    anonymousPulls: openPullRecords(dataDir, 'anonymous', log),
+    privatePulls: openPullRecords(dataDir, 'private', log),
     reservations: createReservations(client, machineName),
     inventory,
     integrity,

@@ -29,6 +29,7 @@ import { type PullOptions, pullAhead } from './pull-ahead.ts'
 import { type LoadOptions, receiveArchive, receiveCopy } from './receive.ts'
 import { syncImages } from './reconciler.ts'
 import { resolveLoadedImage } from './resolve.ts'
+import { openPulledImage, type PulledImage, toPrivatePull } from './send-pulled.ts'
 
 export interface LoadedImages extends Runnable, ImageResolver {
   /** The IDs of the images that this machine can send to others. */
@@ -53,6 +54,8 @@ export interface LoadedImages extends Runnable, ImageResolver {
   read(id: string): Promise<ImageContent>
   /** Rejects unless the image was loaded or copied to this machine, and is intact. */
   export(id: string): Promise<Readable>
+  /** See `openPulledImage`. */
+  openPulled(namespace: string, name: string): Promise<PulledImage>
   /** Frees the disk space of all builds that no workload or rollback needs. */
   reclaim(): Promise<void>
 }
@@ -122,6 +125,8 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
     copy: (recordName, signal) => receiveCopy(context, recordName, signal),
     reportLayers: async (offer) => reportLayers(await context.openStore(), context.anonymousPulls, offer),
     recordAnonymousPull: context.anonymousPulls.add,
+    recordPrivatePull: (namespace, localId) => context.privatePulls.add(toPrivatePull(namespace, localId)),
+    openPulled: (namespace, name) => openPulledImage(context, namespace, name),
     read: async (id) => {
       const content = await integrity.readImage(requireHeld(listHeld(), id).localId)
       if (content === undefined) throw new Error('it can send only the whole image')

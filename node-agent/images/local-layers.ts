@@ -4,10 +4,10 @@ import type { ImageInfo as ImageSummary } from 'dockerode'
 import { IMAGE_OWNER_LABEL } from '../../crds/image/loaded-image.ts'
 import { decompressIfGzipped } from '../../lib/images/compression.ts'
 import type { LayerReport, MachineLayerOffer } from '../../lib/images/layer-offer.ts'
-import type { AnonymousPulls } from './anonymous-pulls.ts'
 import type { ImageContent, LayerContent } from './integrity/layer.ts'
 import { listImages } from './integrity/names.ts'
 import type { LocalStore } from './local-store.ts'
+import type { PullRecords } from './pull-records.ts'
 
 export interface LocalImage extends ImageContent {
   readonly localId: string
@@ -50,7 +50,7 @@ export function hasLayer({ layers }: ImageContent, chainId: string | undefined):
 
 export async function reportLayers(
   store: LocalStore,
-  anonymousPulls: AnonymousPulls,
+  anonymousPulls: PullRecords,
   offer: MachineLayerOffer,
 ): Promise<LayerReport> {
   const { inventory, integrity } = store

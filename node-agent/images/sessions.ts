@@ -11,6 +11,7 @@ import {
   LOAD_NAMESPACE,
   PARTIAL_LOAD,
   RECORDED_LOAD,
+  SEND_PULLED,
 } from '../../lib/agent-api/images.ts'
 import { keyedLimiter, type QueueBound } from '../../lib/async/limiter.ts'
 import { splitUrl } from '../../lib/http/query.ts'
@@ -40,6 +41,12 @@ export function createImageSessions(images: LoadedImages, guard: RestartGuard): 
     if (query.has(LAYER_OFFER)) {
       const report = await images.reportLayers(await readLayerOffer(stdin, MachineLayerOffer))
       return pipeline([JSON.stringify(report)], stdout)
+    }
+    const pulledName = query.get(SEND_PULLED)
+    if (pulledName !== null) {
+      const pulled = await images.openPulled(query.get(LOAD_NAMESPACE) ?? '', pulledName)
+      if (query.get('format') === 'id') return pipeline([await pulled.readId(disconnected)], stdout)
+      return pipeline(await pulled.save(), compressBlocks, stdout, { signal: disconnected })
     }
     const options = {
       isRecorded: query.has(RECORDED_LOAD),

@@ -2,6 +2,7 @@
 
 import { limiter } from '../../lib/async/limiter.ts'
 import { canRun } from '../../lib/images/holders.ts'
+import { toCopyReference } from '../../lib/images/pulled-copies.ts'
 import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
@@ -29,6 +30,8 @@ export interface ImageResolver {
   readonly integrity: ImageIntegrity
   /** Notes that a registry has served the image without a login. Takes Docker's ID. */
   recordAnonymousPull(localId: string): void
+  /** Likewise, for a login of this namespace. */
+  recordPrivatePull(namespace: string, localId: string): void
   /** Returns a function that reports whether this name has since been given to another build, or was repaired. */
   trackName(name: string): () => boolean
   /** See `resolveLoadedImage`. Rejects with a ContainerError if the image is unavailable. */
@@ -112,7 +115,23 @@ async function pullByPolicy(
     if (problem) throw new ContainerError('ImageDamaged', `${problem}, and imagePullPolicy is Never; ${LOAD_REMEDY}`)
     throw new ContainerError('ErrImageNeverPull', `Container image "${image}" is not present with pull policy of Never`)
   }
-  return pullImage(engine, { image, logins, presentId, problem }, callbacks, signal)
+  const copied = presentId ? undefined : await findCopy(engine, { image, imagePullPolicy }, callbacks)
+  return copied ?? pullImage(engine, { image, logins, presentId, problem }, callbacks, signal)
+}
+
+/** The intact copy that a drain has sent for this namespace while the registry was down. */
+async function findCopy(
+  engine: Engine,
+  { image = '', imagePullPolicy }: ImageUse,
+  callbacks: ImageCallbacks,
+): Promise<ImageInfo | undefined> {
+  const { namespace, loadedImages, onPulled, recordEvent, checkMode = 'background' } = callbacks
+  if (namespace === undefined || imagePullPolicy === 'Always') return undefined
+  const copy = await engine.image(toCopyReference(namespace, image)).catch(() => undefined)
+  if (copy === undefined || (await loadedImages?.integrity.check(copy.id, checkMode))) return undefined
+  onPulled(copy.id)
+  recordEvent('Normal', 'Pulled', `Container image "${image}" was copied from a drained machine`)
+  return copy
 }
 
 interface PullRequest {
@@ -127,7 +146,7 @@ interface PullRequest {
 async function pullImage(
   engine: Engine,
   { image, logins, presentId, problem }: PullRequest,
-  { onPulled, onProgress, recordEvent, loadedImages }: ImageCallbacks,
+  { namespace, onPulled, onProgress, recordEvent, loadedImages }: ImageCallbacks,
   signal: AbortSignal,
 ): Promise<ImageInfo> {
   const integrity = loadedImages?.integrity
@@ -141,6 +160,7 @@ async function pullImage(
     if (id === undefined) throw new Error(`"${image}" was pulled, but Docker does not have it`)
     if (id !== presentId || problem) onPulled(id)
     if (logins.length === 0) loadedImages?.recordAnonymousPull(id)
+    else if (namespace !== undefined) loadedImages?.recordPrivatePull(namespace, id)
     return { localId: id }
   }
   try {

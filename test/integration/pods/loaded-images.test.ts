@@ -4,12 +4,15 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
+import { copyPulledImage } from '../../../controllers/drain/copy-image.ts'
 import { IMAGE_RECOVERY, toImageRecord } from '../../../crds/image/recovery.ts'
 import { CronJob, LoadedImage, Machine, Namespace, Pod, Secret } from '../../../crds/index.ts'
 import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../../crds/kubernetes/compose-labels.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { FleetImage } from '../../../lib/images/listing.ts'
+import { isRegistryOutage } from '../../../lib/images/pulled-copies.ts'
 import { recordName } from '../../../lib/images/record-name.ts'
+import { requestPull } from '../../../lib/images/request-pull.ts'
 import { machineArchitecture } from '../../../node-agent/machine/facts.ts'
 import { connectAsMachine } from '../../support/api/machine-client.ts'
 import { type CommandResult, runCommand } from '../../support/clients/cli.ts'
@@ -116,6 +119,40 @@ test('a privately pulled image is not shared, and a machine cannot record a name
   await client.close()
   await m1.admin.delete(Machine, 'm9')
   assert.ok(isApiError(refusal, 403))
+})
+
+test('a drain copies a pulled image for the namespace that could pull it, and for no other', async () => {
+  const own = await startImageRegistry('app:right')
+  const reference = `${own.host}/app@${own.push('app')}`
+  const logins = [{ username: 'app', password: 'right', serveraddress: own.host }]
+  const { signal } = new AbortController()
+  const pull = ({ loadedImages }: ExtraMachine, namespace: string) =>
+    loadedImages.pull(
+      { image: reference, policy: 'IfNotPresent', namespace, logins, isDryRun: false, onProgress: () => {} },
+      signal,
+    )
+  const copy = (namespace: string, from: string, to: string) =>
+    copyPulledImage(m1.admin, { namespace, image: reference, from, to }, signal)
+  const { refusal: denial = '' } = await requestPull(
+    m1.admin,
+    { namespace: 'other', machine: 'm2', request: { image: reference, policy: 'IfNotPresent' } },
+    signal,
+  )
+  assert.equal(await pull(m1, 'default'), {})
+  await own[Symbol.asyncDispose]()
+  const { refusal: outage = '' } = await pull(m2, 'default')
+  assert.equal(
+    [denial !== '', isRegistryOutage(denial), isRegistryOutage(outage)],
+    [true, false, true],
+    denial + outage,
+  )
+
+  assert.match(await copy('other', 'm1', 'm2').then(() => 'copied', String), 'namespace other may pull')
+  await copy('default', 'm1', 'm2')
+  await createPod('copied', 'm2', reference)
+  assert.ok(await runningImageId('copied'))
+  assert.ok((await pull(m2, 'other')).refusal)
+  await copy('default', 'm2', 'm1')
 })
 
 test("an image in use is removed only by force, and its name is then the registry's again", async () => {

@@ -1,4 +1,4 @@
-/** The images that a registry has served without a login. Any namespace may build on their layers. */
+/** Durable lists of the images that a registry has served to this machine. */
 import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
@@ -7,17 +7,16 @@ import { tryParseObject } from '../../lib/encoding/json.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 
-/** All IDs are Docker's. */
-export interface AnonymousPulls {
+export interface PullRecords {
   list(): readonly string[]
-  add(localId: string): void
+  add(entry: string): void
 }
 
-/** Forgetting an image costs at most one upload of its layers. */
+/** Forgetting an image costs at most one upload of its layers, or a drain that waits for the registry. */
 const MAX_IMAGES = 500
 
-export function openAnonymousPulls(dataDir: string, log: Logger): AnonymousPulls {
-  const file = join(dataDir, 'agent', 'anonymous-pulls.json')
+export function openPullRecords(dataDir: string, access: 'anonymous' | 'private', log: Logger): PullRecords {
+  const file = join(dataDir, 'agent', `${access}-pulls.json`)
   const stored: { images?: string[] } | undefined = tryParseObject(readTextOrEmpty(file))
   let images = stored?.images ?? []
   const serialize = limiter(1)
@@ -27,10 +26,10 @@ export function openAnonymousPulls(dataDir: string, log: Logger): AnonymousPulls
   }
   return {
     list: () => images,
-    add: (localId) => {
-      if (images.includes(localId)) return
-      images = [...images, localId].slice(-MAX_IMAGES)
-      serialize(save).catch((err: unknown) => log.debug({ err }, 'anonymous pull not recorded'))
+    add: (entry) => {
+      if (images.includes(entry)) return
+      images = [...images, entry].slice(-MAX_IMAGES)
+      serialize(save).catch((err: unknown) => log.debug({ err }, 'pull not recorded'))
     },
   }
 }
