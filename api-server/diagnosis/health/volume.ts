@@ -6,7 +6,7 @@ import {
   isProvisionable,
   whyNotProvisionable,
 } from '../../../controllers/persistent-volumes/matching.ts'
-import { Machine, PersistentVolume, PersistentVolumeClaim, StorageClass } from '../../../crds/index.ts'
+import { Machine, PersistentVolume, PersistentVolumeClaim, StorageClass, VolumeTransfer } from '../../../crds/index.ts'
 import {
   describeSuperseded,
   directoryMachine,
@@ -16,7 +16,7 @@ import {
   supersededBy,
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
-import { KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
+import { isFinished, KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { byHealthPrecheck, MACHINE_PREFIX } from '../indexers.ts'
@@ -30,6 +30,7 @@ import {
   HEALTHY,
   type HealthResult,
   isOfKind,
+  PROGRESSING,
   toBriefAssessment,
   toObjectRef,
 } from './result.ts'
@@ -60,6 +61,7 @@ export async function checkClaim(claim: Readonly<PersistentVolumeClaim>, view: V
   if (deletion) return deletion
   if (status?.phase === 'Lost') return failed(claim, 'ClaimLost', `it has lost its volume ${spec.volumeName}`)
   if (status?.phase === 'Bound') return await checkBoundClaim(claim, view)
+  if (awaitsTransfer(claim, view)) return PROGRESSING
   const obstacle = whyNotProvisionable(claim)
   if (!spec.volumeName && (isProvisionable(claim) || (isDelayed(claim) && obstacle === undefined))) return HEALTHY
   const message =
@@ -69,6 +71,13 @@ export async function checkClaim(claim: Readonly<PersistentVolumeClaim>, view: V
   const isExternal = metadata.annotations?.[PROVISIONER_ANNOTATION] !== undefined && obstacle === undefined
   const failure = failed(claim, 'ClaimUnbound', message, { since: metadata.creationTimestamp ?? undefined })
   return afterGrace(failure, isExternal ? PROVISIONING_GRACE_MS : APPLY_GRACE_MS, view)
+}
+
+/** A restore, import or revert creates its claim before the volume. The transfer reports its own failure or delay. */
+function awaitsTransfer({ metadata, spec }: Readonly<PersistentVolumeClaim>, view: View): boolean {
+  if (!spec.volumeName) return false
+  const transfers = view.unrestricted().list<VolumeTransfer>(VolumeTransfer, metadata.namespace)
+  return transfers.some((transfer) => transfer.spec.claimName === metadata.name && !isFinished(transfer))
 }
 
 /** Only the DataCopy is visible to a tenant, and has the cause of a loss. */
@@ -93,7 +102,8 @@ export async function assessClaim(claim: Readonly<PersistentVolumeClaim>, view: 
   const { metadata, spec, status } = claim
   const result = await checkClaim(claim, view)
   const unbound = result.health === 'healthy' ? 'is waiting for its first pod' : 'is not bound'
-  const state = status?.phase === 'Bound' ? `is bound to volume ${spec.volumeName}` : unbound
+  const pending = awaitsTransfer(claim, view) ? 'is receiving its data' : unbound
+  const state = status?.phase === 'Bound' ? `is bound to volume ${spec.volumeName}` : pending
   if (result.health === 'healthy' && exceedsRequest(claim)) {
     const verdict = describeExcess(claim)
     return { ...toBriefAssessment(claim, verdict, result), tone: 'warn' }

@@ -36,6 +36,19 @@ test('a claim beyond its request is a problem', async () => {
   assert.equal(await findWarnings(using('1025')), ['RequestExceeded'])
 })
 
+test('a claim that a running restore has created is not a problem', async () => {
+  const spec = { volumeName: 'pvc-future', resources: { requests: { storage: '1Ki' } } }
+  const claim = stored(manifest('v1', 'PersistentVolumeClaim', 'copy', { spec }), { phase: 'Pending' })
+  const restore = manifest('flotilla.dev/v1', 'VolumeTransfer', 'r', { spec: { claimName: 'copy', backupName: 'b' } })
+  const listReasons = async (phase: string): Promise<string[]> => {
+    const [diagnoser, viewer] = createTestDiagnoser([claim, stored(restore, { phase })])
+    const { problems } = await diagnoser.fleet(viewer)
+    return problems.filter(({ object }) => object.name === 'copy').map(({ cause }) => cause.reason)
+  }
+  assert.equal(await listReasons('Copying'), [])
+  assert.equal(await listReasons('Succeeded'), ['ClaimUnbound'])
+})
+
 test("a channel's keyring is reported half a year ahead", async () => {
   const createPolicy = async (ageDays: number) => {
     const { certificate: keyring } = await newAuthority(Date.parse(daysAgo(ageDays)))
