@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import { DIAGNOSIS_PATH } from '../../../lib/diagnosis/report.ts'
 import { LOGS_PATH } from '../../../lib/logs/api.ts'
-import { ROLLBACK_PATH } from '../../../lib/server-api/project-rollback.ts'
+import { ROLLBACK_PATH, SERVICE_PATH } from '../../../lib/server-api/project-commands.ts'
 import { USER_CONTEXT_PATH } from '../../../lib/server-api/user-context.ts'
 import { TIMELINE_PATH } from '../../../lib/timeline/api.ts'
 import { USAGE_PATH } from '../../../lib/usage/api.ts'
@@ -13,7 +13,7 @@ import { SIMULATION_PATH } from '../../../lib/workloads/simulation.ts'
 import { addAssetRoutes } from './assets.ts'
 import { requestedSubprotocols } from './link-sessions.ts'
 import type { Guard } from './origin-guard.ts'
-import { ProjectRollbacks } from './project-rollbacks.ts'
+import { ProjectCommands } from './project-commands.ts'
 import { proxyRequest, proxyUpgrade } from './proxy.ts'
 import { HttpError, SECURITY_HEADERS } from './responses.ts'
 import type { Sessions, UserSession } from './sessions.ts'
@@ -74,7 +74,7 @@ export async function createApp(options: AppOptions, watches: WatchSockets): Pro
   await sessions.install?.(app, guard)
   app.register((scope, _options, done) => {
     addSessionRoutes(scope, options)
-    addRollbackRoute(scope, options)
+    addProjectRoutes(scope, options)
     done()
   })
   addApiRoutes(app, options, watches)
@@ -124,12 +124,15 @@ function addSessionRoutes(app: FastifyInstance, { sessions, upstream }: AppOptio
   })
 }
 
-function addRollbackRoute(app: FastifyInstance, { sessions, upstream, page }: AppOptions): void {
-  const rollbacks = new ProjectRollbacks(upstream, join(page, '..', 'flotilla.js'))
+function addProjectRoutes(app: FastifyInstance, { sessions, upstream, page }: AppOptions): void {
+  const commands = new ProjectCommands(upstream, join(page, '..', 'flotilla.js'))
   app.post<{ Body: string }>(ROLLBACK_PATH, async (request) =>
-    rollbacks.serve(authenticate(sessions, request), parseObject(request.body)),
+    commands.rollBack(authenticate(sessions, request), parseObject(request.body)),
   )
-  app.server.once('close', () => rollbacks.close())
+  app.post<{ Body: string }>(SERVICE_PATH, async (request) =>
+    commands.changeService(authenticate(sessions, request), parseObject(request.body)),
+  )
+  app.server.once('close', () => commands.close())
 }
 
 function authenticate(sessions: Sessions, request: FastifyRequest): UserSession {

@@ -94,7 +94,7 @@ const link = (name: string) => page.getByRole('link', { name, exact: true })
 const row = (name: string) => page.getByRole('row').filter({ has: link(name) })
 
 async function act(title: string, name: string): Promise<void> {
-  await row(name).getByRole('button', { name: title }).click()
+  await row(name).getByRole('button', { name: title, exact: true }).click()
   await page.getByRole('button', { name: `${title} ${name}` }).click()
   await page.getByRole('dialog').waitFor({ state: 'detached' })
 }
@@ -143,6 +143,26 @@ test('a rollback reverts the last deployment, also after a restart, and keeps la
   await row('db').getByRole('button', { name: 'Roll back' }).click()
   await page.getByRole('alert').getByText('no earlier deployment').waitFor()
   await page.keyboard.press('Escape')
+})
+
+test('a service has a terminal, stops and starts with its replicas, and shows its variables', async () => {
+  const path = `${APPS}/deployments/worker`
+  const terminal = row('worker').getByRole('link', { name: 'Terminal' })
+  assert.match((await terminal.getAttribute('href')) ?? '', '/terminal/pod/shop/worker-1-a?container=app')
+  await act('Stop', 'worker')
+  assert.match(JSON.stringify((await read(path)).spec), '"replicas":0')
+  await act('Start', 'worker')
+  assert.match(JSON.stringify((await read(path)).spec), '"replicas":3')
+
+  await create(`${CORE}/secrets`, 'Secret', 'login', { stringData: { PASSWORD: 'hunter2' } })
+  const container = { env: [{ name: 'MODE', value: 'batch' }], envFrom: [{ secretRef: { name: 'login' } }] }
+  await patch(path, { spec: { template: { spec: { containers: [{ name: 'app', image: 'worker', ...container }] } } } })
+  await link('worker').first().click()
+  await region('Variables').getByText('PASSWORD').waitFor()
+  assert.match(await region('Variables').innerText(), /MODE\s+batch\s+PASSWORD\s+\(hidden\)/)
+  await page.getByRole('button', { name: 'Show the values' }).click()
+  await region('Variables').getByText('hunter2').waitFor()
+  await page.goBack()
 })
 
 test('a volume is backed up and checked, and its row follows the results', async () => {

@@ -1,5 +1,6 @@
 // extended, deadline: 180 s
-/** Rolling back a Compose project from its page, in the local and the shared console. The pods are simulated. */
+/** Rolling back, stopping and starting a Compose project from its page, in the local and the shared console. The pods are simulated. */
+import { writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import type { Browser, Page } from 'playwright-core'
@@ -8,7 +9,7 @@ import { startConsole } from '../../../bin/console/server/loopback.ts'
 import { startSharedConsole } from '../../../bin/console/server/shared.ts'
 import { createFileSource } from '../../../bin/console/server/upstream.ts'
 import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
-import { Secret } from '../../../crds/kubernetes/index.ts'
+import { Deployment, Pod, Secret } from '../../../crds/kubernetes/index.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { openBrowser, visit } from '../../support/clients/browser.ts'
 import { runCommand } from '../../support/clients/cli.ts'
@@ -17,6 +18,8 @@ import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { log } from '../../support/log.ts'
 import { BUNDLE } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
 import { createProject, type DeployedProject } from '../compose/deployed-project.ts'
 
 moveToOwnNetwork()
@@ -47,6 +50,15 @@ test.after(async () => {
 async function readVersions(): Promise<string> {
   const deployments = await project.list('deployments')
   return deployments.map(({ metadata, spec }) => `${metadata.name}=${spec.template.spec.containers[0].args}`).join(' ')
+}
+
+/** A start waits for the container, which the simulated pods do not report. */
+async function reportRunning(): Promise<void> {
+  const scope = { namespace: 'shop' }
+  const { metadata } = await until(async () => (await fleet.admin.list(Pod, scope)).items[0], { what: 'the pod' })
+  const container = { name: 'web', image: 'web', imageID: '', ready: true, restartCount: 0, state: { running: {} } }
+  const body = { status: { containerStatuses: [container] } }
+  await fleet.admin.patch(Pod, metadata.name, { ...scope, type: 'merge', subresource: 'status', body })
 }
 
 async function preview(page: Page): Promise<void> {
@@ -82,6 +94,33 @@ test('a tenant with a bare token rolls back all services, which invalidates an e
     await adminPage.getByText('has changed since the preview').waitFor()
   } finally {
     await Promise.all([local.close(), shared.close()])
+  }
+})
+
+test('a service is stopped and started as by the commands, and a viewer sees neither the button nor a value', async () => {
+  project.write({ web: { command: '1', environment: { TOKEN: 'hunter2' } } })
+  await project.apply(0)
+  const viewer = join(tempDir(), 'kubeconfig')
+  writeFileSync(viewer, (await runCommand('user create guest --role view -n shop'.split(' '), fleet)).stdout)
+  const open = (path: string) => startConsole({ source: createFileSource([path]), port: 0, page: PAGE })
+  const [own, viewed] = [await open(fleet.kubeconfig), await open(viewer)]
+  try {
+    const { page } = await visit(browser, own.createLink())
+    await page.goto(`${own.url}/apps/shop`)
+    for (const [title, replicas] of Object.entries({ Stop: 0, Start: 1 })) {
+      await page.getByRole('button', { name: title, exact: true }).click()
+      await page.getByRole('button', { name: `${title} web` }).click()
+      if (replicas > 0) await reportRunning()
+      const dialog = page.getByRole('dialog')
+      await dialog.waitFor({ state: 'detached' }).catch(async () => assert.unreachable(await dialog.innerText()))
+      assert.is((await fleet.admin.get(Deployment, 'web', { namespace: 'shop' })).spec.replicas, replicas)
+    }
+    const { page: guest } = await visit(browser, viewed.createLink())
+    await guest.getByRole('link', { name: 'web', exact: true }).first().click()
+    await guest.getByRole('region', { name: 'Variables' }).getByText('(not available)').waitFor()
+    assert.is(await guest.getByRole('button', { name: /^(Stop|Show the values)$/ }).count(), 0)
+  } finally {
+    await Promise.all([own.close(), viewed.close()])
   }
 })
 

@@ -1,6 +1,6 @@
 /** An application's workloads, each with the addresses of its Services and Ingresses. */
 import type { ComponentChildren } from 'preact'
-import type { Service } from '../../../../crds/kubernetes/index.ts'
+import type { Pod, Service } from '../../../../crds/kubernetes/index.ts'
 import { collectionPath } from '../../../../lib/client/resources.ts'
 import type { Problem } from '../../../../lib/diagnosis/report.ts'
 import { abbreviateList } from '../../../../lib/util/text.ts'
@@ -15,7 +15,9 @@ import { KINDS, WORKLOAD_KINDS } from '../kinds.ts'
 import { RouteUrl } from '../objects/ingress.tsx'
 import { type Ingress, listRoutes, type Route } from '../objects/ingress-routes.ts'
 import { RolloutActions } from '../workloads/rollout-actions.tsx'
+import { StopActions } from '../workloads/stop-actions.tsx'
 import { statesOfProblems } from '../workloads/summaries.ts'
+import { useTerminalPods, WorkloadTerminal } from '../workloads/workload-terminal.tsx'
 import { imagesOf, progressOf, shortImagesOf, type Workload } from '../workloads/workloads.ts'
 import { listAddresses, selects } from './addresses.ts'
 
@@ -31,12 +33,13 @@ interface ServicesPanelProps {
 export function ServicesPanel({ namespace, workloads, problems }: ServicesPanelProps) {
   const services = useObjects<Service>(collectionPath(KINDS.service, namespace))
   const ingresses = useObjects<Ingress>(collectionPath(KINDS.ingress, namespace))
+  const pods = useTerminalPods(namespace)
   const routes = ingresses.items?.flatMap(listRoutes) ?? []
   const failed = statesOfProblems(problems)
   const workloadRows = (workloads.items ?? []).map((workload) => {
     const own = services.items?.filter((service) => selects(service, workload)) ?? []
     const failure = failed.get(`${namespace}/${workload.metadata.name}/${workload.kind}`)
-    return workloadCells(workload, failure, <Addresses services={own} routes={routes} />)
+    return workloadCells(workload, pods, failure, <Addresses services={own} routes={routes} />)
   })
   // These lead to units, to single pods or out of the fleet.
   const otherRows = (services.items ?? [])
@@ -65,6 +68,7 @@ export function ServicesPanel({ namespace, workloads, problems }: ServicesPanelP
 
 function workloadCells(
   workload: Workload,
+  pods: readonly Pod[],
   failure: State | undefined,
   addresses: ComponentChildren,
 ): ComponentChildren[] {
@@ -88,6 +92,8 @@ function workloadCells(
           Logs
         </a>
       )}
+      <WorkloadTerminal workload={workload} pods={pods} />
+      <StopActions type={type} workload={workload} />
       <RolloutActions type={type} workload={workload} />
     </div>,
   ]

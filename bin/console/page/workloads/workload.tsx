@@ -27,7 +27,10 @@ import { currentRoute } from '../router.ts'
 import { logsOf } from './containers.ts'
 import { PodGrid } from './pod-grid.tsx'
 import { RolloutActions } from './rollout-actions.tsx'
+import { StopActions } from './stop-actions.tsx'
+import { VariablesPanel } from './variables-panel.tsx'
 import { WorkloadList } from './workload-list.tsx'
+import { useTerminalPods, WorkloadTerminal } from './workload-terminal.tsx'
 import { imagesOf, percentOf, podCounts, podSpecOf, progressOf, selectorText, type Workload } from './workloads.ts'
 
 export function Workloads() {
@@ -40,6 +43,7 @@ export function Workloads() {
 
 function WorkloadView({ type, name, namespace }: ObjectName & { readonly type: PageKind }) {
   const watched = useObject<Workload>(collectionPath(type, namespace), name)
+  const pods = useTerminalPods(namespace)
   const { object } = watched
   if (object === undefined) return <MissingObject type={type} name={name} namespace={namespace} watched={watched} />
   const period = currentPeriod()
@@ -59,6 +63,8 @@ function WorkloadView({ type, name, namespace }: ObjectName & { readonly type: P
       sections={mayReadLogs ? { logs: { title: 'Log search', content: logSearch } } : {}}
       actions={
         <>
+          <WorkloadTerminal workload={object} pods={pods} />
+          <StopActions type={type} workload={object} />
           <RolloutActions type={type} workload={object} />
           <Actions actions={workloadActions(type, object)} />
         </>
@@ -69,6 +75,7 @@ function WorkloadView({ type, name, namespace }: ObjectName & { readonly type: P
         {type !== KINDS.cronJob && <Rollout workload={object} />}
         <Metadata object={object} facts={factsOf(object)} />
       </div>
+      <VariablesPanel key={object.metadata.uid} workload={object} />
       {type === KINDS.cronJob ? <Jobs cronJob={object} /> : <Pods workload={object}>{history}</Pods>}
       {type === KINDS.cronJob && history}
     </ObjectPage>

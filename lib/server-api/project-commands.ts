@@ -1,7 +1,16 @@
-/** The console's endpoint that rolls back a Compose project. Shared by the page and the server. */
+/** The console's endpoints that run Compose commands. Shared by the page and the server. */
 
 /** POST takes a `RollbackRequest`, and returns a `RollbackResult`. */
 export const ROLLBACK_PATH = '/compose-rollback'
+
+/** POST takes a `ServiceRequest`, and responds when the command has finished. */
+export const SERVICE_PATH = '/compose-service'
+
+export interface ServiceRequest {
+  readonly namespace: string
+  readonly service: string
+  readonly action: 'stop' | 'start'
+}
 
 export interface RollbackRequest {
   readonly namespace: string

@@ -1,6 +1,6 @@
 /**
- * Runs `flotilla compose rollback` with the user's credentials. It is a separate process, because the shared console is
- * part of the server, which a tenant's project must not slow down or enlarge.
+ * Runs `flotilla compose rollback`, `stop` and `start` with the user's credentials. Each is a separate process, because
+ * the shared console is part of the server, which a tenant's project must not slow down or enlarge.
  */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -10,20 +10,29 @@ import { HISTORY_SECRET, PROJECT_LABEL } from '../../../crds/kubernetes/compose-
 import { objectPath, SECRETS } from '../../../lib/client/resources.ts'
 import { namespaceName } from '../../../lib/compose/names.ts'
 import { type CommandResult, run, toolEnv } from '../../../lib/os/command.ts'
-import type { RollbackResult } from '../../../lib/server-api/project-rollback.ts'
+import type { RollbackResult } from '../../../lib/server-api/project-commands.ts'
 import { requestUpstream } from './proxy.ts'
 import { HttpError } from './responses.ts'
 import type { UserSession } from './sessions.ts'
 import type { Upstream } from './upstream.ts'
 
+type Body = Readonly<Record<string, unknown>>
+
+interface Project {
+  readonly name: string
+  readonly namespace: string
+  /** As in a `RollbackResult`. */
+  readonly version: string
+}
+
 const MAX_RUNNING = 3
 const HEAP_LIMIT = '--max-old-space-size=192'
 const TIMEOUT_MS = 30 * 60_000
 
-export class ProjectRollbacks {
+export class ProjectCommands {
   readonly #upstream: Upstream
   readonly #program: string
-  /** The user of each running rollback, by namespace. The loopback console's only user has no name. */
+  /** The user of each running command, by namespace. The loopback console's only user has no name. */
   readonly #running = new Map<string, string | undefined>()
   readonly #closed = new AbortController()
 
@@ -32,23 +41,35 @@ export class ProjectRollbacks {
     this.#program = program
   }
 
-  /** Takes an unchecked `RollbackRequest`. The rollback continues if the browser disconnects. */
-  async serve(user: UserSession, { namespace, confirmed }: Readonly<Record<string, unknown>>): Promise<RollbackResult> {
-    if (typeof namespace !== 'string' || namespaceName(namespace) !== namespace)
-      throw new HttpError(400, '"namespace" must be the namespace of a Compose project')
-    const { project, version } = await this.#readProject(user, namespace)
-    const isUserBusy = user.name !== undefined && [...this.#running.values()].includes(user.name)
-    if (isUserBusy || this.#running.has(namespace) || this.#running.size >= MAX_RUNNING)
-      throw new HttpError(429, 'Another rollback is being checked or is in progress. Try again when it has finished.')
+  /** Takes an unchecked `RollbackRequest`. */
+  async rollBack(user: UserSession, { namespace, confirmed }: Body): Promise<RollbackResult> {
+    const project = await this.#readProject(user, namespace)
+    const { version } = project
     // A repeated rollback would bring back the deployment that the first one reverted.
     if (confirmed !== undefined && confirmed !== version)
       throw new HttpError(409, 'The project has changed since the preview. Close this dialog and review it again.')
+    const output = await this.#compose(user, project, ['rollback', confirmed === undefined ? '--dry-run' : '--wait'])
+    return { version, output }
+  }
 
-    const args = ['compose', '-p', project, 'rollback', confirmed === undefined ? '--dry-run' : '--wait']
+  /** Takes an unchecked `ServiceRequest`. */
+  async changeService(user: UserSession, { namespace, service, action }: Body): Promise<{ output: string }> {
+    if (action !== 'stop' && action !== 'start') throw new HttpError(400, '"action" must be "stop" or "start"')
+    if (typeof service !== 'string' || !/^\w[\w.-]{0,252}$/.test(service))
+      throw new HttpError(400, '"service" must be the name of a Compose service')
+    return { output: await this.#compose(user, await this.#readProject(user, namespace), [action, service]) }
+  }
+
+  /** Returns the output. The command continues if the browser disconnects. */
+  async #compose(user: UserSession, { name, namespace }: Project, command: readonly string[]): Promise<string> {
+    const isUserBusy = user.name !== undefined && [...this.#running.values()].includes(user.name)
+    if (isUserBusy || this.#running.has(namespace) || this.#running.size >= MAX_RUNNING)
+      throw new HttpError(429, 'Another rollback, stop or start is in progress. Try again when it has finished.')
+    const args = ['compose', '-p', name, ...command]
     this.#running.set(namespace, user.name)
     const { code, stdout, stderr } = await this.#runAs(user, args).finally(() => this.#running.delete(namespace))
-    if (code !== 0) throw new HttpError(422, stderr.trim() || `The rollback failed with exit code ${code}.`)
-    return { version, output: stderr + stdout }
+    if (code !== 0) throw new HttpError(422, stderr.trim() || `The ${command[0]} failed with exit code ${code}.`)
+    return stderr + stdout
   }
 
   close(): void {
@@ -56,7 +77,9 @@ export class ProjectRollbacks {
   }
 
   /** Also keeps a user without access to the project from starting a process. */
-  async #readProject(user: UserSession, namespace: string): Promise<{ project: string; version: string }> {
+  async #readProject(user: UserSession, namespace: unknown): Promise<Project> {
+    if (typeof namespace !== 'string' || namespaceName(namespace) !== namespace)
+      throw new HttpError(400, '"namespace" must be the namespace of a Compose project')
     const path = objectPath(SECRETS, HISTORY_SECRET, namespace)
     const { statusCode, body } = await requestUpstream(this.#upstream, user.authHeaders, path, { method: 'GET' })
     const { metadata, message } = (await body.json()) as ApiObject
@@ -64,8 +87,8 @@ export class ProjectRollbacks {
     const project = metadata?.labels?.[PROJECT_LABEL]
     // A tenant can edit the label, which must not lead an administrator to another project.
     if (project === undefined || namespaceName(project) !== namespace)
-      throw new HttpError(404, 'No earlier deployment of this project is recorded.')
-    return { project, version: metadata.resourceVersion ?? '' }
+      throw new HttpError(404, 'No deployment of this project is recorded. Run "flotilla compose up".')
+    return { name: project, namespace, version: metadata.resourceVersion ?? '' }
   }
 
   async #runAs(user: UserSession, args: readonly string[]): Promise<CommandResult> {
@@ -76,7 +99,7 @@ export class ProjectRollbacks {
     const { kubeconfig } = source.load()
     kubeconfig.users = [{ name: 'user', token: authorization.replace(/^Bearer /, '') }]
     kubeconfig.contexts = kubeconfig.contexts.map((context) => ({ ...context, user: 'user' }))
-    const directory = await mkdtemp(join(tmpdir(), 'flotilla-rollback-'))
+    const directory = await mkdtemp(join(tmpdir(), 'flotilla-compose-'))
     try {
       const path = join(directory, 'kubeconfig')
       await writeFile(path, kubeconfig.exportConfig(), { mode: 0o600 })
@@ -90,7 +113,7 @@ export class ProjectRollbacks {
     return run(process.execPath, [HEAP_LIMIT, this.#program, ...args], {
       env,
       cwd: process.cwd(),
-      what: 'the rollback',
+      what: 'the command',
       timeoutMs: TIMEOUT_MS,
       truncateOutput: true,
       signal: this.#closed.signal,
