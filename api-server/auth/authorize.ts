@@ -116,11 +116,7 @@ export function meetsCondition(identity: Identity, condition: Condition, object:
   // A machine may only confirm a requested deletion, or delete its own mirror pod.
   if (condition === 'ends-pod')
     return spec?.nodeName === machine && (metadata?.deletionTimestamp !== undefined || isMirrorOn(machine, object))
-  if (condition === 'holds-volume')
-    return (
-      (metadata?.annotations?.[DIRECTORY_MACHINE] ?? (spec && userVolumeMachine(object as PersistentVolume))) ===
-      machine
-    )
+  if (condition === 'holds-volume') return findVolumeMachine(object) === machine
   // A machine confirms that it removed the directory of a released volume.
   if (condition === 'ends-volume')
     return (
@@ -150,6 +146,12 @@ export function isTransitionAllowed(
   if (condition !== 'own-subnet') return true
   const isCalledRight = next !== current || next.metadata?.name === next.spec?.cidr?.replace('/', '-')
   return isCalledRight && ownsSubnet(identity, next) && next.spec?.cidr === current.spec?.cidr
+}
+
+function findVolumeMachine(volume: ConditionSubject): string | undefined {
+  return (
+    volume.metadata?.annotations?.[DIRECTORY_MACHINE] ?? (volume.spec && userVolumeMachine(volume as PersistentVolume))
+  )
 }
 
 /** Whether the unit is assigned to the machine or still runs on it. */

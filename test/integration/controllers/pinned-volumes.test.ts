@@ -2,9 +2,12 @@
 /** A hostPath volume without a node affinity, with the real controllers. The test writes the machines' reports. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type ConditionSubject, isTransitionAllowed, meetsCondition } from '../../../api-server/auth/authorize.ts'
+import { MACHINES_GROUP, machineUser } from '../../../crds/access/identity.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { DataCopy, Lease, Machine, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
 import { PINNED_TO, SHARED_PATH } from '../../../crds/machine/volume-affinity.ts'
+import { DIRECTORY_STATE, USED_BYTES } from '../../../crds/machine/volume-directories.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { until } from '../../support/until.ts'
@@ -121,6 +124,25 @@ test('a ReadWriteMany claim that was used on several machines stays unpinned whe
   await fleet.admin.delete(Pod, 'cache-other', IN_DEFAULT)
   await replacePod('cache')
   await waitForCopy('cache', 'm2')
+})
+
+test('only the machine of a pinned volume may report its size, and nothing else', async () => {
+  await deploy('measured', 'ReadWriteOnce')
+  assert.is(await report('measured', true), 'm1')
+  const pin = (await fleet.admin.get(PersistentVolume, 'measured')) as unknown as ConditionSubject
+  const mayChange = (machine: string, annotations: Record<string, string>): boolean => {
+    const identity = { user: machineUser(machine), groups: [MACHINES_GROUP] }
+    const next = {
+      ...pin,
+      metadata: { ...pin.metadata, annotations: { ...pin.metadata?.annotations, ...annotations } },
+    }
+    return meetsCondition(identity, 'holds-volume', pin) && isTransitionAllowed(identity, 'holds-volume', pin, next)
+  }
+  const size = { [USED_BYTES]: '1' }
+  assert.equal(
+    [mayChange('m1', size), mayChange('m2', size), mayChange('m1', { [DIRECTORY_STATE]: 'Removed' })],
+    [true, false, false],
+  )
 })
 
 test.run()
