@@ -6,7 +6,15 @@
 import { exceedsRequest } from '../../../controllers/persistent-volumes/matching.ts'
 import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
 import { CA_EXPIRY_ANNOTATION, userOf, userTokenName } from '../../../crds/access/user-token.ts'
-import { Machine, Namespace, PersistentVolumeClaim, Pod, Secret, UpdatePolicy } from '../../../crds/index.ts'
+import {
+  LoadedImage,
+  Machine,
+  Namespace,
+  PersistentVolumeClaim,
+  Pod,
+  Secret,
+  UpdatePolicy,
+} from '../../../crds/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import * as network from '../../../crds/kubernetes/network.ts'
 import { UNCLEAN_SHUTDOWN } from '../../../crds/machine/host-crash.ts'
@@ -19,7 +27,7 @@ import { bundleExpiryMs, describeExpiry, KEYRING_WARNING_MS, MAX_WARNING_MS } fr
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { PartialObject, View } from '../view.ts'
 import { findExpiringCertificates } from './ingress.ts'
-import { findRecoveredImages } from './recovered-images.ts'
+import { checkRecoveredImage, findRecoveredImages } from './recovered-images.ts'
 import { checkResize } from './resize.ts'
 import { isOfKind, toObjectRef, type Warning } from './result.ts'
 import { describeExcess } from './volume.ts'
@@ -38,10 +46,10 @@ export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
     ...(await view.listCandidates<Pod>(Pod)),
     ...view.list(network.Ingress),
     ...listUserTokens(view),
+    ...findRecoveredImages(view),
   ]
   const found = objects.flatMap((object) => checkObject(object, view).map((warning) => toProblem(object, warning)))
-  const images = findRecoveredImages(view).map(([image, warning]) => toProblem(image, warning))
-  return [...found.filter(({ cause }) => !NOTICE_REASONS.includes(cause.reason)), ...images]
+  return found.filter(({ cause }) => !NOTICE_REASONS.includes(cause.reason))
 }
 
 export function findMachineNotices(view: View): Notice[] {
@@ -73,6 +81,7 @@ function checkObject(object: PartialObject, view: View): Warning[] {
   if (isOfKind(object, PersistentVolumeClaim)) return checkClaimSize(object as PersistentVolumeClaim)
   if (isOfKind(object, Pod)) return checkResize(object as Pod, view)
   if (isOfKind(object, network.Ingress)) return checkCertificates(object as Ingress, view)
+  if (isOfKind(object, LoadedImage)) return checkRecoveredImage(object as LoadedImage, view)
   if (isOfKind(object, Secret)) return checkUserKubeconfig(object as ApiObject, view)
   return []
 }

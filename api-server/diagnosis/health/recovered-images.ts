@@ -8,22 +8,30 @@ import { abbreviateList } from '../../../lib/util/text.ts'
 import type { View } from '../view.ts'
 import type { Warning } from './result.ts'
 
+type Image = Readonly<LoadedImage>
+
 const MAX_NAMES = 5
 
-/** One warning for each owner, on its first image, because a project can have many builds. */
-export function findRecoveredImages(view: View): [Readonly<LoadedImage>, Warning][] {
-  const machines = view.unrestricted().list<Machine>(Machine)
-  const kept = view.list<LoadedImage>(LoadedImage).filter((image) => isKeptAfterRestore(image, machines))
-  const byOwner = groupBy(kept, ({ spec }) => spec.namespace ?? '')
-  return [...byOwner.values()].flatMap((images) =>
-    images.slice(0, 1).map((first): [Readonly<LoadedImage>, Warning] => [first, toWarning(images)]),
-  )
+/** The first one of each owner stands for all of them, because a project can have many builds. */
+export function findRecoveredImages(view: View): Image[] {
+  return [...groupByOwner(view).values()].flatMap((images) => images.slice(0, 1))
 }
 
-function toWarning(images: readonly Readonly<LoadedImage>[]): Warning {
-  const names = [...new Set(images.map(({ spec }) => spec.reference))]
+export function checkRecoveredImage({ metadata, spec }: Image, view: View): Warning[] {
+  const images = groupByOwner(view).get(spec.namespace ?? '') ?? []
+  if (!images.some((image) => image.metadata.name === metadata.name)) return []
+  const names = [...new Set(images.map((image) => image.spec.reference))]
   const message =
     `these images may be newer than the backup from which the server was restored: ${abbreviateList(names, MAX_NAMES)}. ` +
     'They are kept until you deploy them again, or delete them with "flotilla image remove NAME"'
-  return { reason: 'ImagesRecovered', message, since: images[0]?.metadata.annotations?.[RECOVERED] }
+  const since = metadata.annotations?.[RECOVERED]
+  return [{ reason: 'ImagesRecovered', message, since, next: 'flotilla image list' }]
+}
+
+function groupByOwner(view: View): ReadonlyMap<string, readonly Image[]> {
+  return view.memoize('recovered images', () => {
+    const machines = view.unrestricted().list<Machine>(Machine)
+    const kept = view.list<LoadedImage>(LoadedImage).filter((image) => isKeptAfterRestore(image, machines))
+    return groupBy(kept, ({ spec }) => spec.namespace ?? '')
+  })
 }

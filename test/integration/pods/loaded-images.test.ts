@@ -309,6 +309,8 @@ test('a restored server recovers later images from the machines, except removed 
   const ownedName = 'flotilla.invalid/shop/owned:1'
   await awaitRecovered('again:1', ownedName, 'later:1')
   assert.match((await runCommand(['status', '--all'], m1.server)).stdout, /was restored: again:1, later:1/)
+  const explained = await runCommand(['why', `loadedimage/${laterRecord.metadata.name}`], m1.server)
+  assert.match(explained.stdout, 'ImagesRecovered', explained.stdout + explained.stderr)
   await createPod('again', 'm2', 'again:1')
   assert.is(await runningImageId('again'), newer.id)
   await awaitRecovered(ownedName, 'later:1')
@@ -318,12 +320,10 @@ test('a restored server recovers later images from the machines, except removed 
   await until(async () => !(await m1.dockerd.engine.image(later.id)), { what: 'the removal' })
 
   // A machine that was off offers its records later.
-  const { client } = await connectAsMachine(m1.server, 'm9')
   const offer = (body: typeof laterRecord, name = body.metadata.name) =>
-    client.post(LoadedImage, name, { subresource: IMAGE_RECOVERY, body }).catch((error) => error)
+    m1.admin.post(LoadedImage, name, { subresource: IMAGE_RECOVERY, body }).catch((error) => error)
   const forged = { ...laterRecord, spec: { ...laterRecord.spec, reference: 'postgres:18' } }
   const answers = [await offer(laterRecord), await offer(droppedRecord), await offer(forged, recordName(forged.spec))]
-  await client.close()
   assert.equal(
     [isApiError(answers[0], 409), isApiError(answers[1], 409), isApiError(answers[2], 422)],
     [true, true, true],
