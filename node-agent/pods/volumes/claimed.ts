@@ -16,12 +16,12 @@ import { group } from '../../../lib/controller/runnable.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { volumeOfCopy } from '../../data-copies/claim-reports.ts'
-import { createUserVolumeSizes } from '../pressure/user-volumes.ts'
 import { ContainerError } from '../start-failure.ts'
 import { createDirectories, type Directories, type DirectoriesOptions } from './directories.ts'
 import { adoptHostPaths, findHostPathProblem, type UsedPath } from './host-path-disks.ts'
 import { hasMounted } from './mount-paths.ts'
 import type { NfsExport } from './nfs.ts'
+import { createVolumeSizes } from './sizes.ts'
 import { createDataWaits } from './waits.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
@@ -67,12 +67,12 @@ export function watchClaimedVolumes(options: Options): ClaimedVolumes {
   const volumes = createInformer({ client, kind: PersistentVolume, log, onChange: options.onChange })
   const requireData = createDataWaits(options.onChange, signal)
   const directories = createDirectories(volumes, requireData, options)
-  const userSizes = createUserVolumeSizes(volumes, options)
+  const sizes = createVolumeSizes(volumes, options)
   const adopt = createAdoption(options)
   const exclusive = createExclusiveUse()
   let isFollowing = false
   const follow = () => {
-    if (!isFollowing) void group('persistent volumes', [volumes, directories, userSizes]).start(signal)
+    if (!isFollowing) void group('persistent volumes', [volumes, directories, sizes]).start(signal)
     isFollowing = true
   }
   if (directories.exist()) follow()

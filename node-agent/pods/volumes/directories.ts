@@ -23,8 +23,6 @@ import {
   SUPERSEDED_BY,
   type Successor,
   supersededBy,
-  USED_BYTES,
-  usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { isApiError, writeUnlessChanged } from '../../../lib/client/api-error.ts'
@@ -43,7 +41,6 @@ import { hasEntries } from '../../data-copies/contents.ts'
 import { findUnmountedDisk } from '../../data-copies/disks.ts'
 import type { ErasureCause } from '../../data-copies/erase.ts'
 import type { DataCopies } from '../../data-copies/index.ts'
-import { directoryBytes } from '../pressure/usage.ts'
 import { ContainerError } from '../start-failure.ts'
 import { ensureHostPath, statIfExists } from './host-path.ts'
 import { createKeptDirectories, createVolumeEraser, DISK_POLL_MS, type EraseVolume } from './kept-directories.ts'
@@ -92,10 +89,6 @@ const REPORT_MS = 1_800_000
 const SWEEP_DELAY_MS = 1_000
 const WRITE_MS = 30_000
 const MAX_NAMES = 10
-const FIRST_MEASURE_MS = 10_000
-const MEASURE_TIMEOUT_MS = 1_800_000
-/** Measuring a volume takes at most 1% of the time, and a change of less than 1% is not recorded. */
-const MEASURE_SHARE = 0.01
 
 const rootOf = ({ dataDir }: DirectoriesOptions) => volumesRoot(dataDir)
 const usedOf = ({ dataDir }: DirectoriesOptions) => userPathRecordsDirectory(dataDir)
@@ -121,12 +114,6 @@ export function createDirectories(
     reconcile: sweep(volumes, kept?.enqueue, options),
     log,
   })
-  const sizes = createController({
-    name: 'volume sizes',
-    reconcile: measure(volumes, options),
-    timeoutMs: MEASURE_TIMEOUT_MS,
-    log,
-  })
   /** Their records name the volume with which the claim has continued. */
   const checkEarlierDirectories = (volume: Volume): void => {
     for (const { spec } of copies?.informer.inGroup(ownerKey, `pvc/${claimKeyOf(volume)}`) ?? [])
@@ -142,7 +129,6 @@ export function createDirectories(
     if (hasBegunUse(volume, previous)) checkEarlierDirectories(volume)
     const machine = directoryMachine(volume)
     if (machine === undefined || machine === machineName) checks.enqueue(name)
-    if (machine === machineName && previous === undefined) sizes.enqueueAfter(name, FIRST_MEASURE_MS)
   }
   const following: Runnable = {
     name: 'volume changes',
@@ -163,7 +149,7 @@ export function createDirectories(
   }
   const serialize = limiter(1)
   return {
-    ...group('volume directories', [checks, sweeps, sizes, ...(reports && kept ? [reports, kept] : []), following]),
+    ...group('volume directories', [checks, sweeps, ...(reports && kept ? [reports, kept] : []), following]),
     exist: () => existsSync(root),
     findSuccessor: async (volume) => (await records.sync(volume.metadata.name))?.successor ?? supersededBy(volume),
     pathOf: async (volume, isNew) => {
@@ -297,20 +283,6 @@ function checkVolume(
       events.record({ apiVersion: 'v1', kind: 'PersistentVolume', metadata: volume.metadata }, event)
     }
     return { requeueAfterMs: CHECK_MS }
-  }
-}
-
-function measure(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Reconcile {
-  return async ({ name }, { signal }) => {
-    const volume = volumes.get(name)
-    if (volume === undefined || isToBeRemoved(volume)) return DONE
-    const begunMs = performance.now()
-    const bytes = await directoryBytes(join(rootOf(options), name), signal, MEASURE_TIMEOUT_MS)
-    options.onVolumeSize?.(name, bytes)
-    const requeueAfterMs = Math.max(CHECK_MS, (performance.now() - begunMs) / MEASURE_SHARE)
-    if (Math.abs(bytes - (usedBytes(volume) ?? -1)) > bytes * MEASURE_SHARE)
-      await annotate(volume, { [USED_BYTES]: String(bytes) }, options)
-    return { requeueAfterMs }
   }
 }
 

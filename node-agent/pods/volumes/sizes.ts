@@ -1,17 +1,17 @@
-/** Measures the `local` and `hostPath` volumes whose data is on this machine. */
+/** Measures the persistent volumes whose data is on this machine. */
 import { realpath } from 'node:fs/promises'
 import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { userVolumeMachine } from '../../../crds/machine/volume-affinity.ts'
-import { USED_BYTES, usedBytes } from '../../../crds/machine/volume-directories.ts'
+import { directoryMachine, isToBeRemoved, USED_BYTES, usedBytes } from '../../../crds/machine/volume-directories.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
-import type { DirectoriesOptions } from '../volumes/directories.ts'
-import { volumePath } from '../volumes/presence.ts'
-import { requireResponsive } from '../volumes/responsive.ts'
-import { directoryBytes } from './usage.ts'
+import { directoryBytes } from '../pressure/usage.ts'
+import type { DirectoriesOptions } from './directories.ts'
+import { volumePath } from './presence.ts'
+import { requireResponsive } from './responsive.ts'
 
 type Options = Pick<DirectoriesOptions, 'client' | 'machineName' | 'dataDir' | 'onVolumeSize' | 'log'>
 
@@ -21,10 +21,13 @@ const MEASURE_TIMEOUT_MS = 1_800_000
 /** Measuring a volume takes at most 1% of the time, and a change of less than 1% is not recorded. */
 const MEASURE_SHARE = 0.01
 
-export function createUserVolumeSizes(volumes: Informer<PersistentVolume>, options: Options): Runnable {
+export function createVolumeSizes(volumes: Informer<PersistentVolume>, options: Options): Runnable {
   const { client, machineName, dataDir, log } = options
-  const isMeasured = (volume: Readonly<PersistentVolume> | undefined): boolean =>
-    volume?.status?.phase === 'Bound' && userVolumeMachine(volume) === machineName
+  const isMeasured = (volume: Readonly<PersistentVolume> | undefined): boolean => {
+    if (volume === undefined) return false
+    if (directoryMachine(volume) === machineName) return !isToBeRemoved(volume)
+    return volume.status?.phase === 'Bound' && userVolumeMachine(volume) === machineName
+  }
   const reconcile: Reconcile = async ({ name }, { signal }) => {
     const volume = volumes.get(name)
     if (volume === undefined || !isMeasured(volume)) return DONE
@@ -38,12 +41,12 @@ export function createUserVolumeSizes(volumes: Informer<PersistentVolume>, optio
     options.onVolumeSize?.(name, bytes)
     if (Math.abs(bytes - (usedBytes(volume) ?? -1)) > bytes * MEASURE_SHARE) {
       const body = { metadata: { uid: volume.metadata.uid, annotations: { [USED_BYTES]: String(bytes) } } }
-      // A server of release 0.5.0 does not allow the write.
+      // An older server does not allow the write.
       await client.patch(PersistentVolume, name, { type: 'merge', body, signal }).catch(ignoreApiError(403, 404))
     }
     return { requeueAfterMs }
   }
-  const controller = createController({ name: 'sizes of user volumes', reconcile, timeoutMs: MEASURE_TIMEOUT_MS, log })
+  const controller = createController({ name: 'volume sizes', reconcile, timeoutMs: MEASURE_TIMEOUT_MS, log })
   volumes.subscribe((name, previous) => {
     if (isMeasured(volumes.get(name)) && !isMeasured(previous)) controller.enqueueAfter(name, FIRST_MEASURE_MS)
   })
