@@ -1,10 +1,12 @@
 // deadline: 900 s
 /** Deleted claims on real machines. `test/simulation/scenarios/deletions.ts` covers the passing of the seven days. */
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { DataCopy, Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
 import { SCRATCH } from '../../../crds/machine/deleted-claims.ts'
+import type { FleetReport } from '../../../lib/diagnosis/report.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -22,17 +24,18 @@ test.before(async () => {
 })
 test.after(() => fleet?.[Symbol.asyncDispose]())
 
-const exists = async (path) => (await fleet.on('m1', `if test -e ${path}; then echo yes; fi`)) === 'yes'
-const readStatus = async () => JSON.parse((await fleet.attempt('status --all -o json')).stdout)
+const exists = async (path: string | undefined) =>
+  (await fleet.on('m1', `if test -e ${path}; then echo yes; fi`)) === 'yes'
+const readStatus = async (): Promise<FleetReport> => JSON.parse((await fleet.attempt('status --all -o json')).stdout)
 
-async function createTenant(namespace) {
+async function createTenant(namespace: string) {
   const { stdout } = await fleet.attempt(`user create ${namespace} --role edit -n ${namespace}`)
   const kubeconfig = join(tempDir(), 'kubeconfig')
   writeFileSync(kubeconfig, stdout)
   return commandsAs({ kubeconfig })
 }
 
-async function stop(namespace) {
+async function stop(namespace: string) {
   await fleet.kubectl('scale', 'statefulset/app', '--replicas=0', '-n', namespace)
   await until(async () => (await fleet.admin.list(Pod, { namespace })).items.length === 0, { what: 'no pods', ...SLOW })
 }
@@ -87,18 +90,19 @@ test('the claims of a scratch namespace are erased with it', async () => {
 })
 
 /** Each run writes 512 KiB to each of its claims. Odd runs delete them while the pod uses them. */
-async function runBuild(number, claimCount) {
+async function runBuild(number: number, claimCount: number) {
   const inside = { namespace: 'ci' }
   const workloads = claimWorkloads(fleet.admin, 'ci')
   const claims = Array.from({ length: claimCount }, (_, index) => `run-${number}-${index}`)
   await Promise.all(claims.map((claim) => workloads.createClaim(claim)))
   const script = `for dir in /run-*; do /usr/bin/head -c 512K /dev/zero >$dir/file || exit; done; : >/dev/shm/done; ${IDLE}`
   const spec = buildClaimPod(script, claims)
-  spec.containers[0].readinessProbe = { exec: { command: ['/usr/bin/test', '-e', '/dev/shm/done'] }, periodSeconds: 1 }
+  for (const container of spec.containers)
+    container.readinessProbe = { exec: { command: ['/usr/bin/test', '-e', '/dev/shm/done'] }, periodSeconds: 1 }
   await fleet.admin.create(Pod, { metadata: { name: `build-${number}` }, spec }, inside)
   const { status } = await workloads.readyPod(`build-${number}`)
   assert.is(status?.containerStatuses?.[0]?.restartCount, 0, 'no write has failed')
-  const { path } = await workloads.locate(claims[0])
+  const { path } = await workloads.locate(`run-${number}-0`)
   const deleteClaims = () =>
     Promise.all(claims.map((claim) => fleet.admin.delete(PersistentVolumeClaim, claim, inside)))
   if (number % 2 === 1) await deleteClaims()

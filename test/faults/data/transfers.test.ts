@@ -167,6 +167,7 @@ test('a service moves with its timer, and its source expires without the transfe
   await fleet.kubectl('delete', 'volumetransfer/report', '-n', 'kube-system')
   const fieldSelector = `spec.owner.name=report.service,spec.machineName=${source}`
   const [kept] = (await fleet.admin.list(DataCopy, { fieldSelector })).items
+  assert.ok(kept)
   await expireCopy(kept, fleet.admin, fleet.on)
   await untilTrue(source, '! ls /var/lib | grep -q ^report')
 })

@@ -4,7 +4,7 @@ import { erasureRules } from '../../checks/erasures.ts'
 
 const test = suite('the check of erasures')
 
-const check = (text, path = 'node-agent/pods/clean.ts', allowed = {}) =>
+const check = (text: string, path = 'node-agent/pods/clean.ts', allowed = {}) =>
   erasureRules([{ path, text }], allowed).problems
 
 for (const text of [
