@@ -305,7 +305,7 @@ function sweep(
     const unbound = stored.filter((name) => !name.startsWith('.') && name !== 'lost+found' && !volumes.get(name))
     const orphans: string[] = []
     for (const name of unbound.filter((each) => !kept.has(each))) {
-      if (onKept && (await readClaimKey(options.dataDir, name))) onKept(name)
+      if (await readClaimKey(options.dataDir, name)) onKept?.(name)
       else orphans.push(name)
     }
     kept = new Set(unbound.filter((name) => !orphans.includes(name)))

@@ -2,7 +2,7 @@
 import { realpath } from 'node:fs/promises'
 import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { userVolumeMachine } from '../../../crds/machine/volume-affinity.ts'
-import { directoryMachine, isToBeRemoved, USED_BYTES, usedBytes } from '../../../crds/machine/volume-directories.ts'
+import { directoryMachine, USED_BYTES, usedBytes } from '../../../crds/machine/volume-directories.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
@@ -25,8 +25,7 @@ export function createVolumeSizes(volumes: Informer<PersistentVolume>, options: 
   const { client, machineName, dataDir, log } = options
   const isMeasured = (volume: Readonly<PersistentVolume> | undefined): boolean => {
     if (volume === undefined) return false
-    if (directoryMachine(volume) === machineName) return !isToBeRemoved(volume)
-    return volume.status?.phase === 'Bound' && userVolumeMachine(volume) === machineName
+    return volume.status?.phase === 'Bound' && (directoryMachine(volume) ?? userVolumeMachine(volume)) === machineName
   }
   const reconcile: Reconcile = async ({ name }, { signal }) => {
     const volume = volumes.get(name)
