@@ -30,6 +30,7 @@ import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index
 import { validatingPolicies } from './policies/index.ts'
 import { portAdmission } from './ports/index.ts'
 import { resourceQuota } from './quota/index.ts'
+import { replacedDataAdmission } from './replaced-data.ts'
 import { replicaBackupAdmission } from './replica-backups.ts'
 import { replicaTransferAdmission } from './replica-transfers.ts'
 import { runtimeClass } from './runtime-class.ts'
@@ -91,6 +92,7 @@ export async function startAdmission(
     unitPortWarnings(registry),
     replicaBackupAdmission(registry),
     replicaTransferAdmission(registry),
+    replacedDataAdmission(context),
     transferWarnings(context),
     UNIT_STATE_ADMISSION,
     serverMachineAdmission(registry, etcd),

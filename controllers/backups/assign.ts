@@ -1,5 +1,16 @@
 /** Assigns each set of VolumeBackups to its machine, and fails those that the machine does not take. */
-import { type BackupStatus, isFinished, sourceKey, sourceOf, VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { REPLICA_SERIES, templateKey } from '../../crds/backup/replica-backups.ts'
+import {
+  type BackupStatus,
+  backupsOf,
+  backupTemplateKey,
+  isFinished,
+  sourceFor,
+  sourceKey,
+  sourceOf,
+  VolumeBackup,
+} from '../../crds/backup/volume-backup.ts'
+import { planBaseline } from '../../lib/backups/baseline.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
@@ -9,6 +20,7 @@ import { describeReplica, findReplicaRefusal } from './replicas.ts'
 import {
   type BackupSet,
   type Context,
+  findCurrentCopy,
   findHistory,
   findPolicy,
   findSet,
@@ -109,13 +121,23 @@ async function ensureBackup(subject: Subject, setID: string, round: Round): Prom
 
 function assignment({ subject, location }: SetMember, { group, warnings }: BackupStatus, round: Round): BackupStatus {
   const replica = describeReplica({ subject, location }, round)
+  const policy = findPolicy(subject, round)
+  const source = sourceFor(subject.metadata)
+  const history = backupsOf(round.backups.inGroup(backupTemplateKey, templateKey(source)), source)
+  const baseline = planBaseline(history, {
+    isDump: policy?.spec.dump !== undefined,
+    replicaSeries: replica.claim?.annotations?.[REPLICA_SERIES],
+    current: findCurrentCopy(source, round),
+    nowMs: Date.now(),
+  })
   return {
     ...location,
     ...replica,
+    ...baseline,
     ...pending(`assigned to ${location.machineName}`),
     group,
     warnings: replica.warnings ? [...new Set([...(warnings ?? []), ...replica.warnings])] : warnings,
-    policyName: findPolicy(subject, round)?.metadata.name,
+    policyName: policy?.metadata.name,
     startTime: new Date().toISOString(),
   }
 }

@@ -1,12 +1,17 @@
-/** Recognizes backups that are suddenly empty, which usually means that the volume has lost its data. */
+/** Recognizes the backups of a volume that has probably lost its data: they are suddenly empty, or have replaced files. */
 import { isReplicaBackup } from './replica-backups.ts'
 import type { VolumeBackup } from './volume-backup.ts'
 
-/** Set to "true" on a VolumeBackup whose size is intended. Later backups are then compared with that one. */
+/**
+ * Set to "true" on a VolumeBackup whose data is intended, so that later backups are compared with that one, or on a
+ * VolumeTransfer that is meant to restore such a backup.
+ */
 export const ACCEPT_EMPTY = 'flotilla.dev/accept-empty'
 
 /** A database that starts on an empty volume creates some files, and the dump of an empty one has a header. */
-const NEARLY_EMPTY_RATIO = 0.05
+export const NEARLY_EMPTY_RATIO = 0.05
+/** A compacted log of no data is smaller. */
+const HEADER_BYTES = 1_024
 
 type Backup = Readonly<VolumeBackup>
 
@@ -16,14 +21,17 @@ export function isDump({ status }: Backup): boolean {
 
 export function isEmptyComparedTo(backup: Backup, earlier: Backup): boolean {
   if (backup.metadata.annotations?.[ACCEPT_EMPTY] === 'true') return false
-  return isNearlyEmpty(backup, earlier) || isReinitialized(backup, earlier)
+  return isNearlyEmpty(backup, earlier) || isReplaced(backup, earlier)
 }
 
-/**
- * Whether a new database has replaced the earlier one, as also happens in a major upgrade. It may soon outgrow the lost
- * one, so its size counts only in another lineage, which an import or a restore starts.
- */
-function isReinitialized(backup: Backup, earlier: Backup): boolean {
+/** Whether an agent has found the files replaced since the earlier backup. */
+export function isReplaced(backup: Backup, earlier: Backup): boolean {
+  const replacedMs = Date.parse(backup.status?.replacedTime ?? '')
+  return replacedMs > Date.parse(earlier.status?.snapshotTime ?? '') || hasNewerDatabaseID(backup, earlier)
+}
+
+/** The verdicts of release 0.5.0 have only this evidence. Size counts in another lineage, as after an import. */
+function hasNewerDatabaseID(backup: Backup, earlier: Backup): boolean {
   const [after, before] = [backup.status, earlier.status]
   if (!after?.databaseID || !before?.databaseID) return false
   // The high bits are the time of `initdb`, so a restored database has a lower ID than the one that had replaced it.
@@ -36,19 +44,20 @@ function isReinitialized(backup: Backup, earlier: Backup): boolean {
 
 /** Completes the sentence "the backup ..." for an entry of `findSuddenlyEmpty`. */
 export function describeEmptiness(backup: Backup, earlier: Backup): string {
-  return isNearlyEmpty(backup, earlier) ? 'is suddenly empty' : 'has a newly initialized database'
+  return isNearlyEmpty(backup, earlier) ? 'is suddenly empty' : 'has replaced data'
 }
 
 /** An earlier backup of unknown size is assumed to have data. */
 export function isNearlyEmpty(backup: Backup, earlier: Backup): boolean {
   const bytes = backup.status?.totalBytes
   if (bytes === undefined) return false
-  const earlierBytes = earlier.status?.totalBytes
+  const { totalBytes, bytesWithoutLogs = totalBytes } = earlier.status ?? {}
+  const earlierBytes = bytes < HEADER_BYTES ? totalBytes : bytesWithoutLogs
   return earlierBytes === undefined ? bytes === 0 : bytes < earlierBytes * NEARLY_EMPTY_RATIO
 }
 
 /**
- * Takes the completed backups of one source, newest first, and maps each suddenly empty one to the last backup with data
+ * Takes the completed backups of one source, newest first, and maps each empty or replaced one to the last good backup
  * before it. Sizes are compared across series, but not between dumps and files.
  */
 export function findSuddenlyEmpty(backups: readonly Backup[]): Map<Backup, Backup> {

@@ -26,6 +26,14 @@ export const CopyReference = z.strictObject({
 
 export const BackupMethod = z.enum(['Freeze', 'Live', 'Dump'])
 
+const Baseline = z.strictObject({
+  snapshotTime: z.string().describe('Its status.snapshotTime.'),
+  totalBytes: z.number().optional().describe('Its status.totalBytes.'),
+  fileSample: z.string().optional().describe('Its status.fileSample.'),
+  copiedTime: z.string().optional().describe('Files from before this time were created by a later move or restore.'),
+})
+export type Baseline = z.output<typeof Baseline>
+
 const Spec = z.strictObject({
   source: z
     .strictObject({
@@ -75,7 +83,11 @@ const Status = z.strictObject({
     .describe('The maxPauseSeconds that was too low for a failed backup. It delays the next one.'),
   rejectedSnapshotIDs: z.array(z.string()).optional().describe('Inconsistent snapshots, which will be deleted.'),
   totalBytes: z.number().optional().describe('Size of the files.'),
-  databaseID: z.string().optional().describe('System identifier of the PostgreSQL cluster in the volume.'),
+  bytesWithoutLogs: z.number().optional().describe('Size without the files that grow by appending, if it has any.'),
+  baseline: Baseline.optional().describe('The last good backup, with which the machine compares the files.'),
+  fileSample: z.string().optional().describe('Hashes that identify the files at the top of the volume.'),
+  replacedTime: z.string().optional().describe('Time of the first backup that found all files replaced.'),
+  databaseID: z.string().optional().describe('System identifier of PostgreSQL. Only release 0.5.0 records it.'),
   pauseSeconds: z.number().optional().describe('How long the application was frozen.'),
 })
 export type BackupStatus = z.output<typeof Status>

@@ -24,8 +24,8 @@ export interface Choice {
   readonly skipsNewest?: true
   /** The last backup of an earlier fleet, if the chosen one may be of replicas that started empty in this fleet. */
   readonly ofEarlierFleet?: Backup
-  /** The last backup of the previous database, if the chosen one has a newly initialized database. */
-  readonly ofEarlierDatabase?: Backup
+  /** Set if the chosen backup is empty or has replaced data, so that the user has to choose. */
+  readonly lastGood?: Backup
 }
 
 /** Data that its owner has lost, or no longer uses although no user requested that. */
@@ -51,23 +51,29 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
     note: `skipping the newest backup, because ${cause}: ${describeSnapshot(newest)}`,
   })
   const backup = loss?.backups[0] ?? newest
-  const withData = findSuddenlyEmpty(backups).get(backup)
-  const isEmptiedInPlace = withData !== undefined && haveSameLineage(withData, backup)
-  const isRecreatedEmpty = withData !== undefined && !isEmptiedInPlace && !hasRequestedData(backup, copies)
-  if (isRecreatedEmpty && isNearlyEmpty(backup, withData))
-    return skipTo(withData, 'the volume was recreated without its data')
-  // A new database of some size may be the result of a loss or of a migration, so only the user can choose.
-  const isNewDatabase = (isEmptiedInPlace || isRecreatedEmpty) && !isNearlyEmpty(backup, withData)
-  const alternative = isNewDatabase ? { ofEarlierDatabase: withData } : {}
+  const lastGood = findLastGood(backup, backups, copies)
+  if (lastGood && !haveSameLineage(lastGood, backup) && isNearlyEmpty(backup, lastGood))
+    return skipTo(lastGood, 'the volume was recreated without its data')
+  // Other new data may be the result of a loss or of a migration, so only the user can choose.
+  const alternative = lastGood ? { lastGood } : {}
   if (loss && backup !== newest) return { ...skipTo(backup, loss.cause), ...alternative }
+  if (lastGood) return { backup, lastGood, note: describeLastGood(backup, lastGood) }
   if (loss?.backups.length === 0) return { backup, note: `the backup lacks the lost data, because ${loss.cause}` }
-  // A volume may also shrink on purpose.
-  if (isEmptiedInPlace || isNewDatabase) {
-    const emptiness = describeEmptiness(backup, withData)
-    const note = `the backup ${emptiness}, and an earlier backup has the previous data: ${describeSnapshot(withData)}`
-    return { backup, note, ...alternative }
-  }
   return chooseNewest(newest, backups, copies)
+}
+
+/** Undefined unless the backup is empty or has replaced data, without a request. Takes the arguments of `chooseDefault`. */
+export function findLastGood(backup: Backup, backups: readonly Backup[], copies: readonly Copy[]): Backup | undefined {
+  const lastGood = findSuddenlyEmpty(backups).get(backup)
+  if (lastGood === undefined || haveSameLineage(lastGood, backup)) return lastGood
+  // The agent disregards the files that a request has brought, so it has found a later replacement.
+  const isRequested = hasRequestedData(backup, copies) && backup.status?.replacedTime === undefined
+  return isRequested ? undefined : lastGood
+}
+
+export function describeLastGood(backup: Backup, lastGood: Backup): string {
+  const emptiness = describeEmptiness(backup, lastGood)
+  return `the backup ${emptiness}, and an earlier backup has the previous data: ${describeSnapshot(lastGood)}`
 }
 
 /** Mentions the last backup of an earlier volume, unless the user has replaced that volume. */
@@ -126,11 +132,11 @@ function haveSameLineage(one: Backup, other: Backup): boolean {
   return a?.copy && b?.copy ? a.copy.lineage === b.copy.lineage : a?.series === b?.series
 }
 
-/** Undefined unless the chosen backup has a newly initialized database. */
-export function describeDatabaseChoice({ backup, ofEarlierDatabase }: Choice): string | undefined {
-  if (ofEarlierDatabase === undefined) return undefined
-  const previous = `the previous database's last: ${describeSnapshot(ofEarlierDatabase)}`
-  return `its database was newly initialized, so choose a backup; ${previous}; the new one's: ${describeSnapshot(backup)}`
+/** Undefined unless the chosen backup is empty or has replaced data. */
+export function describeRequiredChoice({ backup, lastGood }: Choice): string | undefined {
+  if (lastGood === undefined) return undefined
+  const choices = `the last good one: ${describeSnapshot(lastGood)}; the newer one: ${describeSnapshot(backup)}`
+  return `its backup ${describeEmptiness(backup, lastGood)}, so choose a backup; ${choices}`
 }
 
 export function describeSnapshot({ status }: Backup): string {

@@ -1,7 +1,13 @@
 /** Judges the backups of one claim or Unit. The diagnosis, `status --production` and `volume list` share it. Pure. */
 import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import type { BackupRepository } from '../../crds/backup/backup-repository.ts'
-import { acceptEmptyCommand, describeEmptiness, findSuddenlyEmpty, isDump } from '../../crds/backup/empty-backups.ts'
+import {
+  acceptEmptyCommand,
+  describeEmptiness,
+  findSuddenlyEmpty,
+  isDump,
+  isReplaced,
+} from '../../crds/backup/empty-backups.ts'
 import type { RestoreTest } from '../../crds/backup/restore-test.ts'
 import { findUnresolvedFailure, hasCommand } from '../../crds/backup/restore-test-history.ts'
 import {
@@ -37,7 +43,11 @@ export interface BackupFacts {
 
 export interface BackupProblem {
   readonly reason: 'BackupEmpty' | 'BackupFailed' | 'BackupOverdue' | 'RestoreTestFailed'
+  /** Replaces the age of the last backup in the headline. */
+  readonly summary?: string
   readonly message: string
+  /** Alternatives, as `PURPOSE: COMMAND`. */
+  readonly remedies?: readonly string[]
   readonly since?: string | undefined
   /** The VolumeBackups or the RestoreTest that show the problem. */
   readonly evidence: readonly (Backup | Readonly<RestoreTest>)[]
@@ -48,7 +58,7 @@ export interface BackupHealth {
   readonly latest: Backup | undefined
   /** The newest completed backup that is not of replaced data. */
   readonly latestOfCurrent: Backup | undefined
-  /** Set if `latest` is suddenly empty. */
+  /** Set if `latest` is suddenly empty, or has replaced data. */
   readonly lastWithData: Backup | undefined
   /** Most serious first. A source that awaits its first backup has none. */
   readonly problems: readonly BackupProblem[]
@@ -88,13 +98,16 @@ function describeEmpty(latest: Backup, lastWithData: Backup): BackupProblem {
   const { totalBytes, snapshotTime, snapshotID } = lastWithData.status ?? {}
   const size = formatBytes(latest.status?.totalBytes ?? 0)
   const earlierSize = totalBytes === undefined ? 'is kept' : `has ${formatBytes(totalBytes)}`
-  const message = [
-    `its backup ${describeEmptiness(latest, lastWithData)} (${size}), while that of ${snapshotTime} ${earlierSize}`,
-    `if data was lost, run "${formatRestoreCommand(lastWithData)} --snapshot ${snapshotID}"`,
-    `if it is back, run "flotilla volume backup ${sourceKey(sourceOf(latest))}"`,
-    `otherwise run "${acceptEmptyCommand(latest)}"`,
-  ].join('; ')
-  return { reason: 'BackupEmpty', message, evidence: [latest, lastWithData] }
+  const hasNewFiles = isReplaced(latest, lastWithData)
+  const finding = `its backup ${describeEmptiness(latest, lastWithData)} (${size})`
+  const message = `${finding}; the last good one, of ${snapshotTime}, ${earlierSize}`
+  const remedies = [
+    `if data was lost: ${formatRestoreCommand(lastWithData)} --snapshot ${snapshotID}`,
+    ...(hasNewFiles ? [] : [`if it is back: flotilla volume backup ${sourceKey(sourceOf(latest))}`]),
+    `if the new data is intended: ${acceptEmptyCommand(latest)}`,
+  ]
+  const summary = `may have lost its data: ${hasNewFiles ? 'its files were replaced' : 'it is suddenly empty'}`
+  return { reason: 'BackupEmpty', summary, message, remedies, evidence: [latest, lastWithData] }
 }
 
 function checkFailure(history: readonly Backup[], { policy, now }: BackupFacts): BackupProblem | undefined {

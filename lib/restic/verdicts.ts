@@ -8,11 +8,16 @@ import type { Repository } from './repository.ts'
 import { type ResticOptions, restic } from './run.ts'
 import { encodeTag, tagOptions } from './snapshots.ts'
 
-const SnapshotConfirmation = z.object({
+/** Parsing the status of a VolumeBackup with it selects the fields that the repository stores. */
+export const SnapshotConfirmation = z.object({
   snapshotID: z.string(),
   /** The instant of the data. restic's own time is that of the upload. */
   snapshotTime: z.string(),
   totalBytes: z.number().optional(),
+  bytesWithoutLogs: z.number().optional(),
+  fileSample: z.string().optional(),
+  replacedTime: z.string().optional(),
+  /** Only release 0.5.0 writes it. */
   databaseID: z.string().optional(),
   warnings: z.array(z.string()).optional(),
 })

@@ -225,8 +225,35 @@ spec:
                 totalBytes:
                   description: Size of the files.
                   type: number
+                bytesWithoutLogs:
+                  description: Size without the files that grow by appending, if it has any.
+                  type: number
+                baseline:
+                  description: The last good backup, with which the machine compares the files.
+                  type: object
+                  properties:
+                    snapshotTime:
+                      type: string
+                      description: Its status.snapshotTime.
+                    totalBytes:
+                      description: Its status.totalBytes.
+                      type: number
+                    fileSample:
+                      description: Its status.fileSample.
+                      type: string
+                    copiedTime:
+                      description: Files from before this time were created by a later move or restore.
+                      type: string
+                  required:
+                    - snapshotTime
+                fileSample:
+                  description: Hashes that identify the files at the top of the volume.
+                  type: string
+                replacedTime:
+                  description: Time of the first backup that found all files replaced.
+                  type: string
                 databaseID:
-                  description: System identifier of the PostgreSQL cluster in the volume.
+                  description: System identifier of PostgreSQL. Only release 0.5.0 records it.
                   type: string
                 pauseSeconds:
                   description: How long the application was frozen.

@@ -91,7 +91,7 @@ function describeFailure(error: unknown, { status }: Backup): string {
 }
 
 async function loadMember(backup: Backup, host: Host, signal: AbortSignal): Promise<Member> {
-  const { policyName, claim, copy, warnings = [] } = backup.status ?? {}
+  const { policyName, claim, copy, baseline, replacedTime, warnings = [] } = backup.status ?? {}
   const source = sourceKey(sourceOf(backup))
   const policy = policyName ? (await host.client.get(BackupPolicy, policyName, { signal })).spec : undefined
   const label = `the data of ${source}`
@@ -103,6 +103,8 @@ async function loadMember(backup: Backup, host: Host, signal: AbortSignal): Prom
     policy: { ...policy, maxPauseSeconds },
     policyName,
     tags: { source, claim: claim && encodeTag(claim), copy: copy && encodeTag(copy) },
+    baseline,
+    replacedTime,
     warnings,
   }
 }

@@ -7,7 +7,7 @@ import type { SnapshotConfirmation } from '../../lib/restic/verdicts.ts'
 import type { Host, Target } from './target.ts'
 
 /** A claim or Unit. */
-export interface Member {
+export interface Member extends Pick<BackupStatus, 'baseline' | 'replacedTime'> {
   readonly name: string
   readonly target: Target
   readonly policy: Partial<BackupPolicy['spec']>

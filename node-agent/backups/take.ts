@@ -3,44 +3,51 @@ import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
 import { describeOmittedMount } from '../../lib/backups/omitted-mounts.ts'
 import { resticCacheDir } from '../../lib/restic/cache.ts'
 import { ResticError } from '../../lib/restic/run.ts'
-import { saveVerdict } from '../../lib/restic/verdicts.ts'
-import { readDatabaseID } from './database-id.ts'
+import { SnapshotConfirmation, saveVerdict } from '../../lib/restic/verdicts.ts'
 import { saveDump } from './dump.ts'
 import { saveFrozen } from './frozen.ts'
 import { formatSnapshotTime, type Job, type Member, type Saved } from './job.ts'
 import { type PassResult, runPass } from './pass.ts'
+import { compareFiles, measureWithoutLogs } from './replaced-files.ts'
+import { listTopFiles } from './top-files.ts'
 import { type Survey, survey } from './walk.ts'
 
 /** Returns the status of each member, in order. If it rejects, no snapshot of the set must be restored. */
 export async function takeBackups(job: Job): Promise<BackupStatus[]> {
   const { members, setID, signal } = job
   const surveys = new Map<Member, Survey>()
-  const databaseIDs = new Map<Member, string | undefined>()
   for (const member of members) {
-    databaseIDs.set(member, await readDatabaseID(member.target.directories, signal))
     if (!member.policy.dump) surveys.set(member, await survey(member.target.directories, signal))
   }
   const saved = await save(job, surveys)
+  // Afterward, so that a backup during which the data was replaced does not count as good.
+  const findings = new Map<Member, BackupStatus>()
+  for (const snapshot of saved) findings.set(snapshot.member, await inspectFiles(snapshot, signal))
   for (const member of surveys.keys()) await member.target.checkNotReplaced()
 
   const setMembers = members.map(({ name }) => name).sort()
   const results = saved.map(({ member, warnings: methodWarnings = [], ...snapshot }) => {
     const skipped = (surveys.get(member)?.mountPoints ?? []).map(describeOmittedMount)
     const warnings = [...member.warnings, ...skipped, ...methodWarnings]
-    const identity = { series: member.target.series, databaseID: databaseIDs.get(member) }
+    const identity = { series: member.target.series, ...findings.get(member) }
     return { ...snapshot, ...identity, setID, setMembers, ...(warnings.length > 0 && { warnings }) }
   })
-  const confirmed = results.map(({ snapshotID, snapshotTime, totalBytes, databaseID, warnings }) => ({
-    snapshotID,
-    snapshotTime,
-    totalBytes,
-    databaseID,
-    warnings,
-  }))
+  const confirmed = results.map((result) => SnapshotConfirmation.parse(result))
   job.onProgress('confirming the snapshot')
   const cacheDir = resticCacheDir(job.host.dataDir)
   await saveVerdict(job.repository, { confirmed, members: setMembers }, { cacheDir, signal })
   return results
+}
+
+async function inspectFiles(saved: Saved, signal: AbortSignal): Promise<BackupStatus> {
+  const { member, method, snapshotTime, totalBytes = 0 } = saved
+  const files = await listTopFiles(member.target.directories, signal)
+  const { isReplaced, fileSample } = compareFiles(files, totalBytes, member.baseline)
+  return {
+    fileSample,
+    replacedTime: member.replacedTime ?? (isReplaced ? snapshotTime : undefined),
+    bytesWithoutLogs: method === 'Dump' ? undefined : measureWithoutLogs(files),
+  }
 }
 
 async function save(job: Job, surveys: ReadonlyMap<Member, Survey>): Promise<Saved[]> {

@@ -10,7 +10,12 @@ const GATE_FILES: Readonly<Record<string, readonly string[]>> = {
   'the Kubernetes API': ['faults/api/kubernetes-parity', 'faults/admission/helm', 'faults/aggregation/kube-apiserver'],
   'the store': ['faults/store-failing-disk', 'faults/aging/defragmentation'],
   'backups of the store': ['faults/recovery/three-servers', 'faults/data/restored-server'],
-  'backups of volumes': ['faults/backups/freeze', 'faults/backups/locks', 'faults/data/restores'],
+  'backups of volumes': [
+    'faults/backups/freeze',
+    'faults/backups/locks',
+    'faults/backups/replaced-data',
+    'faults/data/restores',
+  ],
   'copies and moves of data': [
     'faults/data/copies/operations',
     'faults/data/deletions',

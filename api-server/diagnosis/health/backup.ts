@@ -52,11 +52,11 @@ export async function checkBackups(view: View): Promise<{ problems: Problem[]; n
   for (const history of await readHistories(view)) {
     const object = toObjectRef(history.subject)
     const findings = checkHistory(history, view)
-    const summary = describeState(history, view)
+    const state = describeState(history, view)
     for (const finding of findings) {
       const { namespace, name } = (finding.evidence[0] ?? history.subject).metadata
       const key = `${finding.reason}/${namespace}/${name}`
-      if (!reported.has(key)) problems.push(toBackupProblem(history.subject, summary, finding))
+      if (!reported.has(key)) problems.push(toBackupProblem(history.subject, state, finding))
       reported.add(key)
     }
     if (findings.length === 0) notices.push(...findNotices(history, view).map((message) => ({ object, message })))
@@ -64,9 +64,10 @@ export async function checkBackups(view: View): Promise<{ problems: Problem[]; n
   return { problems, notices }
 }
 
-export function toBackupProblem(subject: PartialObject, summary: string, { evidence, ...finding }: Finding): Problem {
+export function toBackupProblem(subject: PartialObject, state: string, finding: Finding): Problem {
+  const { evidence, summary = state, remedies: _, ...details } = finding
   const object = toObjectRef(subject)
-  const cause: Cause = { ...finding, object, category: 'Backup', inputs: [], related: evidence.map(toObjectRef) }
+  const cause: Cause = { ...details, object, category: 'Backup', inputs: [], related: evidence.map(toObjectRef) }
   return { object, summary, cause, affected: 1 }
 }
 
@@ -175,8 +176,14 @@ function describeWarnings({ latest }: History): string[] {
 export async function explainBackups(object: PartialObject, assessment: Assessment, view: View): Promise<Assessment> {
   if (isOfKind(object, BackupRepository)) return assessRepository(object as BackupRepository, view)
   const history = hasData(object) ? await readHistory(object, view) : undefined
-  if (history === undefined || (!history.latest && checkHistory(history, view).length === 0)) return assessment
-  return { ...assessment, because: [...assessment.because, ...describeHistory(history, view)] }
+  const findings = history ? checkHistory(history, view) : []
+  if (history === undefined || (!history.latest && findings.length === 0)) return assessment
+  const because = [...assessment.because, ...describeHistory(history, view)]
+  const next = [...assessment.next, ...findings.flatMap(({ remedies = [] }) => remedies)]
+  if (findings.length === 0 || assessment.tone !== 'good') return { ...assessment, because, next }
+  const summary = findings[0]?.summary
+  const verdict = summary ? `${assessment.verdict}, but ${summary}` : assessment.verdict
+  return { ...assessment, verdict, tone: 'warn', because, next }
 }
 
 /** The lines of an explanation about the backups of a claim or Unit. Empty if the caller may not see them. */

@@ -140,7 +140,9 @@ async function warnIfEmpty(session: Session, source: BackupSource): Promise<void
   const backups = await list<VolumeBackup>(session, VOLUME_BACKUPS, source.namespace).catch(() => [])
   const { problems } = judgeBackups(source, { backups, now: new Date() })
   const problem = problems.find(({ reason }) => reason === 'BackupEmpty')
-  if (problem) session.out.warn(printable(`${sourceKey(source)}: ${problem.message}`))
+  if (problem === undefined) return
+  const advice = [problem.message, ...(problem.remedies ?? [])].join('; ')
+  session.out.warn(printable(`${sourceKey(source)}: ${advice}`))
 }
 
 async function describeFailure(session: Session, backup: VolumeBackup): Promise<string> {

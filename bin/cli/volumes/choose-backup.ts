@@ -12,7 +12,7 @@ import {
 import {
   type Choice,
   chooseDefault,
-  describeDatabaseChoice,
+  describeRequiredChoice,
   describeSnapshot,
 } from '../../../lib/backups/default-backup.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
@@ -46,10 +46,9 @@ export function chooseBackup(all: readonly Backup[], source: BackupSource, query
   )
 }
 
-/** A newly initialized database is too large to be recognized as empty. */
 function requireUnambiguous(choice: Choice, key: string): Choice {
-  const databaseChoice = describeDatabaseChoice(choice)
-  if (databaseChoice) throw new Error(`${key}: ${databaseChoice}`)
+  const requiredChoice = describeRequiredChoice(choice)
+  if (requiredChoice) throw new Error(`${key}: ${requiredChoice}`)
   if (choice.ofEarlierFleet === undefined) return choice
   throw new Error(
     `${key} started empty in this fleet, so choose a backup; the earlier fleet's last: ${describeSnapshot(choice.ofEarlierFleet)}; this fleet's newest: ${describeSnapshot(choice.backup)}`,

@@ -16,7 +16,7 @@ import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
 import { isGlobal, parentName } from '../../../crds/unit/unit-set.ts'
 import { isDiskNewer, isOfLineage, wasRestoredFrom } from '../../../lib/backups/copy-backups.ts'
-import { chooseDefault, describeDatabaseChoice, findLoss, wasRequested } from '../../../lib/backups/default-backup.ts'
+import { chooseDefault, describeRequiredChoice, findLoss, wasRequested } from '../../../lib/backups/default-backup.ts'
 import {
   type Copy,
   copiesOf,
@@ -43,8 +43,8 @@ interface Volume {
   readonly backups: readonly Backup[]
   /** The one that a restore uses by default. */
   readonly backup: Backup | undefined
-  /** Set if that backup has a newly initialized database. Names it and the previous database's last backup. */
-  readonly databaseChoice: string | undefined
+  /** Set if that backup is empty or has replaced data. Names it and the last good one. */
+  readonly requiredChoice: string | undefined
 }
 
 const skip = (reason: string): Decision => ({ do: 'skip', reason })
@@ -62,7 +62,7 @@ export function planRecovery(inventory: Inventory): Map<string, Decision> {
   for (const [key, source] of new Map(sources.map((one) => [sourceKey(one), one]))) {
     const volume = describeVolume(source, inventory)
     const planned = source.kind === 'Unit' ? planUnit(volume, inventory) : planClaim(volume, inventory)
-    const decision = offerEarlierDatabase(planned, volume)
+    const decision = offerLastGood(planned, volume)
     const unconfirmed = ask('its data could not be checked; see "flotilla status", and repeat this')
     decisions.set(key, inventory.unconfirmed.has(key) ? unconfirmed : offerNewerCopy(decision, volume))
   }
@@ -73,14 +73,14 @@ function describeVolume(source: BackupSource, inventory: Inventory): Volume {
   const copies = copiesOf(inventory.copies, source)
   const backups = completedBackups(inventory.backups, source)
   const choice = chooseDefault(backups, copies)
-  const databaseChoice = choice && describeDatabaseChoice(choice)
-  return { source, copies, current: findCurrent(copies), backups, backup: choice?.backup, databaseChoice }
+  const requiredChoice = choice && describeRequiredChoice(choice)
+  return { source, copies, current: findCurrent(copies), backups, backup: choice?.backup, requiredChoice }
 }
 
-/** The user chooses between the backups of a newly initialized database and of the previous one. */
-function offerEarlierDatabase(decision: Decision, { source, databaseChoice }: Volume): Decision {
-  if (decision.do !== 'restore' || databaseChoice === undefined) return decision
-  return ask(`${databaseChoice}; to restore one: ${restoreCommand(source)} --snapshot ID`)
+/** The user chooses between a backup of replaced data and the last good one. */
+function offerLastGood(decision: Decision, { source, requiredChoice }: Volume): Decision {
+  if (decision.do !== 'restore' || requiredChoice === undefined) return decision
+  return ask(`${requiredChoice}; to restore one: ${restoreCommand(source)} --snapshot ID`)
 }
 
 /** The user chooses between a backup and a newer copy. */

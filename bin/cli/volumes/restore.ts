@@ -95,7 +95,7 @@ export async function restoreSet(
   session: Session,
   set: readonly Backup[],
   target: BackupSource,
-  { to, allowPartial, dryRun }: RestoreOptions,
+  { to, allowPartial, dryRun, snapshot }: RestoreOptions,
 ): Promise<VolumeTransfer[] | undefined> {
   const { out } = session
   const requests: TransferRequest[] = []
@@ -110,7 +110,8 @@ export async function restoreSet(
       printable(`${sourceKey(receiver)}: ${action} the backup of ${snapshotTime}, taken on ${machineName}`),
     )
     if (!(await hasFeature(session, 'DataWarnings'))) listCaptureRisks(backup).forEach(out.warn)
-    requests.push({ target: receiver, spec: { backupName: backup.metadata.name, machineName: to, allowPartial } })
+    const spec = { backupName: backup.metadata.name, machineName: to, allowPartial }
+    requests.push({ target: receiver, spec, acceptsEmpty: snapshot !== undefined })
   }
   if (dryRun) {
     if (requests[0]) await fetchWarnings(session, requests[0])

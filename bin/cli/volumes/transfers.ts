@@ -1,5 +1,7 @@
 /** Creates VolumeTransfers and reports their progress. A transfer continues after Ctrl-C. */
+
 import { randomUUID } from 'node:crypto'
+import { ACCEPT_EMPTY } from '../../../crds/backup/empty-backups.ts'
 import { type BackupSource, backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import {
   isFinished,
@@ -36,6 +38,8 @@ export interface TransferRequest {
   >
   /** If true, the controller adds no other claims. */
   readonly isExclusive?: boolean | undefined
+  /** If true, the backup may be empty or have replaced data. */
+  readonly acceptsEmpty?: boolean
   readonly isDryRun?: boolean
 }
 
@@ -102,12 +106,13 @@ function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferReque
 
 export async function createTransfer(
   { api, signal }: Session,
-  { target, spec, isDryRun }: TransferRequest,
+  { target, spec, acceptsEmpty, isDryRun }: TransferRequest,
   group?: Spec['group'],
 ): Promise<VolumeTransfer> {
   const generateName = `${transferOperation({ spec }).toLowerCase()}-${backupNamePrefix(target)}`
   // Imports that run at the same time may join each other.
-  const metadata = { generateName, annotations: group || spec.import ? {} : { [SOLE_REQUEST]: 'true' } }
+  const soleRequest = group || spec.import ? {} : { [SOLE_REQUEST]: 'true' }
+  const metadata = { generateName, annotations: { ...soleRequest, ...(acceptsEmpty && { [ACCEPT_EMPTY]: 'true' }) } }
   const subject = target.kind === 'Unit' ? { unitName: target.name } : { claimName: target.name }
   const body = { apiVersion: 'flotilla.dev/v1', kind: TRANSFERS.kind, metadata, spec: { ...subject, ...spec, group } }
   // An older server would drop the fields that it does not know, and take a revert for a move.

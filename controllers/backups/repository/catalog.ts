@@ -13,7 +13,7 @@ import {
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
 import { decodeTag, FIRST_PASS, SERVER_SOURCE, type Snapshot } from '../../../lib/restic/snapshots.ts'
-import { type SnapshotConfirmation, Verdict } from '../../../lib/restic/verdicts.ts'
+import { SnapshotConfirmation, Verdict } from '../../../lib/restic/verdicts.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 
 type Backup = Readonly<VolumeBackup>
@@ -119,14 +119,12 @@ function findUnsavedVerdicts(snapshots: readonly Snapshot[], records: readonly B
 }
 
 function rebuildVerdict(set: readonly BackupStatus[]): Verdict {
-  const confirmed = set.map(({ snapshotID = '', snapshotTime = '', totalBytes, databaseID, warnings }) => ({
-    snapshotID,
-    snapshotTime,
-    totalBytes,
-    databaseID,
-    warnings,
-  }))
+  const confirmed = set.map(toConfirmation)
   return { confirmed, members: set[0]?.setMembers }
+}
+
+function toConfirmation({ snapshotID = '', snapshotTime = '', ...others }: BackupStatus): SnapshotConfirmation {
+  return SnapshotConfirmation.parse({ ...others, snapshotID, snapshotTime })
 }
 
 function indexBySnapshot(records: readonly Backup[]): Map<string | undefined, Backup> {
@@ -143,8 +141,9 @@ function describeBackups(valid: readonly Snapshot[], records: readonly Backup[],
     if (source === undefined) return []
     const record = completed.get(snapshot.id)
     const confirmation = verdicts.findConfirmation(snapshot)
-    const { snapshotTime = '', totalBytes, databaseID, warnings } = confirmation ?? record?.status ?? {}
+    const { snapshotTime, ...confirmed } = toConfirmation(confirmation ?? record?.status ?? {})
     const status: BackupStatus = {
+      ...confirmed,
       phase: 'Completed',
       snapshotID: snapshot.id,
       snapshotTime: Number.isNaN(Date.parse(snapshotTime)) ? formatUploadTime(snapshot) : snapshotTime,
@@ -155,9 +154,6 @@ function describeBackups(valid: readonly Snapshot[], records: readonly Backup[],
       series: snapshot.series ?? continuations.get(locationSeries(snapshot)) ?? locationSeries(snapshot),
       setID: snapshot.set,
       setMembers: confirmation?.members,
-      totalBytes,
-      databaseID,
-      warnings,
     }
     const metadata = {
       name: backupNamePrefix(source) + snapshot.id,

@@ -169,7 +169,7 @@ step('after a wipe and a backup, a restore requires a choice, and the earlier ba
 
   const { code, stderr } = await flotilla(['volume', 'restore', 'pvc/data-db-0'], { ...product, ...SLOW })
   assert.is(code, 1, stderr)
-  const [, snapshot] = /previous database's last: .*?--snapshot (\w+)/.exec(stderr) ?? []
+  const [, snapshot] = /the last good one: .*?--snapshot (\w+)/.exec(stderr) ?? []
   assert.ok(snapshot, stderr)
   await run(`volume restore pvc/data-db-0 --snapshot ${snapshot}`)
   const restored = await findDatabase()

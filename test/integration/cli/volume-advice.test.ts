@@ -59,20 +59,26 @@ test('a deleted backup is reported as canceled', async () => {
 test('the backup of a reinitialized database is marked, and a restore must name its backup', async () => {
   const backUp = async (day: number, totalBytes: number) => {
     const snapshot = { snapshotID: String(day).repeat(8), snapshotTime: `2026-01-0${day}T00:00:00Z` }
-    const { command, name } = await startBackup({ phase: 'Completed', ...snapshot, totalBytes, databaseID: `${day}` })
+    const replacedTime = day === 2 ? snapshot.snapshotTime : undefined
+    const { command, name } = await startBackup({ phase: 'Completed', ...snapshot, totalBytes, replacedTime })
     return { name, ...(await command.ended) }
   }
   const original = await backUp(1, 100)
   const reinitialized = await backUp(2, 99)
   const listing = await start('volume list pvc/data').ended
   const restore = await start('volume restore pvc/data').ended
+  const named = await start('volume restore pvc/data --snapshot 2222 --dry-run').ended
+  const byTime = await start('volume restore pvc/data --at 1s --dry-run').ended
   for (const { name } of [original, reinitialized]) await server.admin.delete(VolumeBackup, name, SHOP)
   assert.not.match(original.stderr, 'warning')
-  assert.match(reinitialized.stderr, /newly initialized database.*volume restore pvc\/data -n shop --snapshot 11111111/)
-  assert.match(listing.stdout, /22222222.*newly initialized database/)
-  assert.not.match(listing.stdout, /11111111.*newly/)
+  assert.match(reinitialized.stderr, /has replaced data.*volume restore pvc\/data -n shop --snapshot 11111111/)
+  assert.match(listing.stdout, /22222222.*has replaced data/)
+  assert.not.match(listing.stdout, /11111111.*replaced/)
   assert.is(restore.code, 1)
   assert.match(restore.stderr, /choose a backup.*--snapshot 11111111.*--snapshot 22222222/)
+  assert.is(named.code, 0, named.stderr)
+  assert.is(byTime.code, 1)
+  assert.match(byTime.stderr, /has replaced data.*--snapshot 11111111/)
 })
 
 test('a refused pause shows until when the schedule waits', async () => {

@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { ControlPlane } from '../../../api-server/http/routes/control-plane.ts'
+import { ACCEPT_EMPTY } from '../../../crds/backup/empty-backups.ts'
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import {
   BackupPolicy,
@@ -73,9 +74,9 @@ async function storeCopy(machine: string, overrides?: CopyStatus): Promise<void>
   await store(DataCopy, metadata.name, { ...spec, volumeName: metadata.name }, status)
 }
 
-async function storeBackup(name: string, day: number, status: object): Promise<void> {
+async function storeBackup(name: string, day: number, status: object, claim = 'data'): Promise<void> {
   const snapshot = { snapshotID: String(day).repeat(64), snapshotTime: `2026-01-0${day}T00:00:00Z` }
-  const source = { kind: 'PersistentVolumeClaim', name: 'data' }
+  const source = { kind: 'PersistentVolumeClaim', name: claim }
   await store(VolumeBackup, name, { source }, { phase: 'Completed', ...snapshot, ...status })
 }
 
@@ -144,10 +145,26 @@ test('the removal of a server keeps the quorum, and names a member that stays', 
   assert.match(await tryDrain('m1', { remove: true }, admin), 'erasing it destroys the fleet')
 })
 
-test('a restore warns a tenant of an incomplete or empty backup', async () => {
+test('a restore warns a tenant of an incomplete backup, and refuses an empty one unless it is accepted', async () => {
   const restore = (backupName: string) => tryCreate(VolumeTransfer, { claimName: 'data', backupName }, tenant)
   assert.match(await restore('full'), 'the backup has a warning: a disk was skipped')
-  assert.match(await restore('empty'), /after data was lost.*--snapshot 111/)
+  const refusal = /^Error.*is suddenly empty.*--snapshot 111.*accept-empty=true/
+  assert.match(await restore('empty'), refusal)
+  const metadata = { name: 'test', annotations: { [ACCEPT_EMPTY]: 'true' } }
+  const { apiVersion, kind } = VolumeTransfer
+  const accepted = { apiVersion, kind, metadata, spec: { claimName: 'data', backupName: 'empty' } }
+  const warning = await dryRun('create --validate=false -f -', tenant, JSON.stringify(accepted))
+  assert.match(warning, /^Warning.*--snapshot 111/m)
+  assert.not.match(warning, 'Error')
+})
+
+test('a restore is refused if another backup of its set has replaced data', async () => {
+  const set = { setID: 'set', setMembers: ['data', 'uploads'], totalBytes: 1_000 }
+  await storeBackup('replaced', 3, { ...set, replacedTime: '2026-01-03T00:00:00Z' })
+  await storeBackup('uploads', 3, set, 'uploads')
+  const restoreInto = (claimName: string) => tryCreate(VolumeTransfer, { claimName, backupName: 'uploads' }, tenant)
+  assert.match(await restoreInto('uploads'), /^Error.*pvc\/default\/data: the backup has replaced data/)
+  assert.not.match(await restoreInto('copy'), 'Error')
 })
 
 test('a reset names the replica that it stops', async () => {

@@ -7,7 +7,7 @@ import { takeBackups } from '../../../node-agent/backups/take.ts'
 import type { Target } from '../../../node-agent/backups/target.ts'
 import { tempDir } from '../temp-dir.ts'
 
-export interface JobOptions {
+export interface JobOptions extends Pick<Member, 'baseline' | 'replacedTime'> {
   readonly dataDir?: string
   readonly freezerFiles?: readonly string[]
   readonly policy?: Member['policy']
@@ -21,7 +21,14 @@ export const JOB_SOURCE = sourceFor({ namespace: 'shop', name: 'data' })
 export async function backUpDirectory(
   repository: Repository,
   directory: string,
-  { dataDir = tempDir(), freezerFiles = [], policy = {}, beforePause, onProgress = () => {} }: JobOptions = {},
+  {
+    dataDir = tempDir(),
+    freezerFiles = [],
+    policy = {},
+    beforePause,
+    onProgress = () => {},
+    ...comparison
+  }: JobOptions = {},
 ): Promise<BackupStatus> {
   const target: Target = {
     directories: [directory],
@@ -37,7 +44,9 @@ export async function backUpDirectory(
     host: { name: 'm1', dataDir, driver: { kind: 'process' } },
     repository,
     setID: randomUUID(),
-    members: [{ name: JOB_SOURCE.name, target, policy, tags: { source: sourceKey(JOB_SOURCE) }, warnings: [] }],
+    members: [
+      { name: JOB_SOURCE.name, target, policy, tags: { source: sourceKey(JOB_SOURCE) }, warnings: [], ...comparison },
+    ],
     onSnapshot() {},
     onProgress,
     signal: new AbortController().signal,

@@ -1,4 +1,5 @@
 /** The backups and restore tests of a claim or Unit. */
+import { describeEmptiness, findSuddenlyEmpty } from '../../../../crds/backup/empty-backups.ts'
 import { isBackupOf } from '../../../../crds/backup/replica-backups.ts'
 // Only types: the modules of the kinds load zod, which the page's Content-Security-Policy does not allow.
 import type { RestoreTest } from '../../../../crds/backup/restore-test.ts'
@@ -69,9 +70,10 @@ export function BackupsPanel({ object: { metadata } }: { readonly object: ApiObj
   const { items: backups } = useObjects<VolumeBackup>(collectionPath(KINDS.backup, source.namespace))
   if (backups === undefined) return null
   const ownBackups = findBackups(backups, source)
+  const lastGood = findSuddenlyEmpty(ownBackups.filter(({ status }) => status?.phase === 'Completed'))
   const rows = ownBackups.map((backup) => [
     <Ago key="age" atMs={backupTimeMs(backup)} />,
-    describeBackup(backup),
+    describeBackup(backup, lastGood.get(backup)),
     backup.status?.totalBytes === undefined ? '' : formatBytes(backup.status.totalBytes),
     <Actions key={backup.metadata.name} actions={restoreActions(backup)} />,
   ])
@@ -93,7 +95,9 @@ export function BackupRefusal() {
   return refusal === undefined ? null : <p class="muted">Cannot back up: {refusal} as an administrator.</p>
 }
 
-function describeBackup({ status }: VolumeBackup): string {
+function describeBackup(backup: VolumeBackup, lastGood: VolumeBackup | undefined): string {
+  const { status } = backup
+  if (lastGood) return `Completed, but it ${describeEmptiness(backup, lastGood)}`
   if (status?.phase !== 'Completed') return [status?.phase ?? 'Pending', status?.message].filter(Boolean).join(': ')
   return status.warnings?.length ? `${status.phase} with warnings: ${status.warnings.join('; ')}` : status.phase
 }

@@ -42,6 +42,21 @@ test('empty backups are reported only after one with data, and until the next', 
   assert.equal(await notifiedReasons(...objects, backup('01T00'), backup('04T00')), [])
 })
 
+test('replaced data is in the headline, and the explanation of its claim warns and has the commands', async () => {
+  const replaced = backup('02T00', { replacedTime: '2026-03-02T00:00:00Z' })
+  const objects = [CLAIM, REPOSITORY, POLICY, backup('01T00'), replaced]
+  const [diagnoser, viewer] = createTestDiagnoser(objects)
+  const problem = (await diagnoser.fleet(viewer)).problems.find(({ cause }) => cause.reason === 'BackupEmpty')
+  assert.is(problem?.summary, 'may have lost its data: its files were replaced')
+  const { health, tone, verdict, next } = (await assessFirst(objects)).assessment
+  assert.equal([health, tone], ['healthy', 'warn'])
+  assert.match(verdict, 'may have lost its data')
+  assert.equal(next, [
+    'if data was lost: flotilla volume restore pvc/data -n default --snapshot 01T00',
+    'if the new data is intended: kubectl annotate volumebackup data-02T00 -n default flotilla.dev/accept-empty=true',
+  ])
+})
+
 test('an unloaded Unit needs backups, unless its state is disposable', async () => {
   const unit = (disposableState: boolean): ApiObject => {
     const spec = { content: '[Service]\nStateDirectory=db\n', desiredState: 'inactive', disposableState }

@@ -59,6 +59,18 @@ test('a set stays while any member is kept', () => {
   )
 })
 
+test('the last good backup stays while later ones have replaced data', () => {
+  const replaced = { replacedTime: '2026-03-03T00:00:00Z' }
+  const backups = [backup('04T00', replaced), backup('03T00', replaced), backup('02T00'), backup('01T00')]
+  assert.equal(expired(backups, { keepLast: 1 }), ['03T00', '01T00'])
+})
+
+test('the compaction of a log is no loss, unless the other files shrink too', () => {
+  const earlier = backup('01T00', { totalBytes: 64_000_000, bytesWithoutLogs: 100_000 })
+  const isEmpty = (totalBytes: number) => findSuddenlyEmpty([backup('02T00', { totalBytes }), earlier]).size === 1
+  assert.equal([100_000, 4_000].map(isEmpty), [false, true])
+})
+
 test('empty backups expire only each other', () => {
   const backups = [
     backup('05T00', { totalBytes: 20 }),

@@ -1,9 +1,8 @@
-import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { errorMessage } from '../../../../lib/util/errors.ts'
-import { readDatabaseID } from '../../../../node-agent/backups/database-id.ts'
 import { choosePauseLimit } from '../../../../node-agent/backups/pause-limit.ts'
 import { checkSharedSnapshot } from '../../../../node-agent/volume-transfers/shared-snapshot.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
@@ -51,19 +50,6 @@ test('the files of an etcd member are not restored into several members', async 
 
 test('a restore of Galera prints the bootstrap steps', async () => {
   assert.match(await check('data/grastate.dat', MEMBERS), /^warning: .*data\/grastate.dat/)
-})
-
-test('a single PostgreSQL cluster is identified, but not through a symlink', async () => {
-  const read = (...directories: string[]) => readDatabaseID(directories, new AbortController().signal)
-  const file = '18/docker/global/pg_control'
-  const volume = createVolume(file, '\x07\0\0\0\0\0\0\0checkpoint')
-  const other = createVolume(file, 'another identifier')
-  assert.is(await read(volume), '7')
-  assert.is(await read(volume, other), undefined)
-  assert.is(await read(createVolume(file)), undefined)
-  rmSync(join(other, file))
-  symlinkSync(join(volume, file), join(other, file))
-  assert.is(await read(other), undefined)
 })
 
 test.run()

@@ -52,9 +52,7 @@ test('an empty backup of an earlier release is skipped only if the volume was re
   const good = backup('data', 2)
   assert.is(chooseBackup([good, backup('data', 3, { totalBytes: 0, series: 'two' })], DATA, {}).backup, good)
   const shrunk = backup('data', 3, { totalBytes: 1 })
-  const choice = chooseBackup([good, shrunk], DATA, {})
-  assert.is(choice.backup, shrunk)
-  assert.match(choice.note ?? '', '--snapshot abcdef02')
+  assert.throws(() => chooseBackup([good, shrunk], DATA, {}), /suddenly empty, so choose.*--snapshot abcdef02/)
 })
 
 test('the empty backup of a new volume is skipped, unless the user has requested that volume', () => {
@@ -68,12 +66,12 @@ test('the empty backup of a new volume is skipped, unless the user has requested
 const ofDatabase = (day: number, databaseID: string, status = {}, annotations = {}) =>
   backup('data', day, { ...ofCopy(1), databaseID, ...status }, annotations)
 
-test('the backup of a newly initialized database is restored only if it is named or accepted', () => {
+test('a database that release 0.5.0 found reinitialized is restored only if it is named or accepted', () => {
   const original = ofDatabase(2, '1')
   const copies = [copy('data', 1, 'old')]
   const inPlace = ofDatabase(4, '2')
   const inNewVolume = ofDatabase(4, '2', { ...ofCopy(3), totalBytes: 900 })
-  const refusal = /newly initialized, so choose a backup.*--snapshot abcdef02.*--snapshot abcdef04/
+  const refusal = /has replaced data, so choose a backup.*--snapshot abcdef02.*--snapshot abcdef04/
   assert.throws(() => chooseBackup([original, inPlace], DATA, { copies }), refusal)
   assert.throws(() => chooseBackup([original, inNewVolume], DATA, { copies: [copy('data', 3, 'old')] }), refusal)
 
@@ -82,6 +80,12 @@ test('the backup of a newly initialized database is restored only if it is named
   assert.equal(chooseBackup([original, accepted], DATA, { copies }), { backup: accepted })
   const imported = [copy('data', 3, 'old', { lineage: { id: '3', operation: 'Import' } })]
   assert.equal(chooseBackup([original, inNewVolume], DATA, { copies: imported }), { backup: inNewVolume })
+})
+
+test('restored data that was replaced again needs a choice', () => {
+  const backups = [backup('data', 2, ofCopy(1)), backup('data', 4, { ...ofCopy(3), replacedTime: onDay(4) })]
+  const copies = [copy('data', 3, 'old', { lineage: { id: '3', operation: 'Restore' } })]
+  assert.throws(() => chooseBackup(backups, DATA, { copies }), /choose a backup.*--snapshot abcdef02/)
 })
 
 test('a backup from the second in which a rollback was detected is skipped', () => {
