@@ -84,6 +84,8 @@ async function tryStart(backup: Backup, round: Round): Promise<BackupStatus | un
     return undefined
   } catch (error) {
     if (!isApiError(error, 403, 422)) throw error
+    // A refused backup must not hold up the others of its machine.
+    round.busy.delete(machineName)
     return failed(`cannot back up the other claims of its pod: ${errorMessage(error)}`)
   }
 }

@@ -29,6 +29,8 @@ interface Options extends ControllerDeps, FleetCaches {
 }
 
 const ALL = 'all'
+/** Each key has its own backoff, so a backup that cannot be written does not hold up the schedule. */
+const KEYS = { assignments: 'assignments', schedule: 'schedule' }
 const POLL_MS = { idle: 30_000, active: 5_000 }
 
 const byActivity = (backup: Readonly<VolumeBackup>): string | undefined => (isActive(backup) ? ALL : undefined)
@@ -51,9 +53,9 @@ export function createBackups(options: Options): Runnable {
     namespaces,
     images,
     isIdle: () => assigned().length === 0,
-    onUnlocked: () => controller.enqueue(ALL),
+    onUnlocked: () => controller.enqueue(KEYS.assignments),
   })
-  const reconcile: Reconcile = async (_, { signal }) => {
+  const advanceBackups: Reconcile = async (_, { signal }) => {
     const repository = repositories.get(REPOSITORY_NAME)
     const active = backups.inGroup(byActivity, ALL).sort((a, b) => backupTimeMs(a) - backupTimeMs(b))
     const round: Round = {
@@ -67,14 +69,19 @@ export function createBackups(options: Options): Runnable {
     }
     // Unlike a loop, this continues after a failure.
     await forEachConcurrently(active, 1, (backup) => advanceBackup(backup, round))
-    if (round.refusal !== undefined) return DONE
-    const nextMs = repository?.spec.suspend ? Number.POSITIVE_INFINITY : await scheduleBackups(context, signal)
-    return { requeueAfterMs: Math.min(Math.max(0, nextMs - Date.now()), active[0] ? POLL_MS.active : POLL_MS.idle) }
+    return active.length > 0 ? { requeueAfterMs: POLL_MS.active } : DONE
   }
+  const schedule: Reconcile = async (_, { signal }) => {
+    const repository = repositories.get(REPOSITORY_NAME)
+    if (findBackupRefusal(repository) !== undefined || repository?.spec.suspend) return DONE
+    const nextMs = await scheduleBackups(context, signal)
+    return { requeueAfterMs: Math.min(Math.max(0, nextMs - Date.now()), POLL_MS.idle) }
+  }
+  const reconcile: Reconcile = (key, call) => (key.name === KEYS.schedule ? schedule : advanceBackups)(key, call)
   const controller = createController({ name: 'volume-backup', reconcile, log })
-  const trigger = createTrigger('volume-backup trigger', [repositories, policies, backups], () =>
-    controller.enqueue(ALL),
-  )
+  const trigger = createTrigger('volume-backup trigger', [repositories, policies, backups], () => {
+    for (const key of Object.values(KEYS)) controller.enqueue(key)
+  })
   // The other controllers do not wait for these caches.
   const { ready: _, ...all } = group('backups', [
     repositories,

@@ -4,7 +4,7 @@ import { sourceFor, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
-import { expectsBackups, nextRunMs } from '../../lib/backups/schedule.ts'
+import { expectsBackups, firstDueMs, MAX_DELAY_MS, nextRunMs } from '../../lib/backups/schedule.ts'
 import { ignoreApiError, isApiError, isNamespaceTerminating } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { draftBackup, dueAtMs, MAX_FAILED_KEPT, pauseBackoffEndMs } from './plan.ts'
@@ -38,9 +38,13 @@ export async function scheduleBackups(context: Context, signal: AbortSignal): Pr
       continue
     }
     const chosen = chooseScheduledSubject(subject, dueMs, context)
-    if (chosen === undefined) continue
-    const set = findSet(chosen, context)
-    if (typeof set === 'string') continue
+    const set = chosen && findSet(chosen, context)
+    if (chosen === undefined || typeof set !== 'object') {
+      // The assignment fails this backup with the reason, which the diagnosis then reports.
+      if (isSkippedForLong(subject, dueMs, context))
+        drafts.push(draftBackup((chosen ?? subject).metadata, String(dueMs)))
+      continue
+    }
     if (set.members.some((member) => covered.has(member.subject) || mustWait(member, context))) continue
     for (const member of set.members) covered.add(member.subject)
     drafts.push(draftBackup(chosen.metadata, String(dueMs)))
@@ -65,6 +69,15 @@ function findDueTime(subject: Subject, context: Context): number {
   if (dueMs === 0 && namespace === undefined && !hasStarted(subject as Unit))
     return nextRunMs(policy.spec.schedule, Date.parse(creationTimestamp ?? ''), policy.spec.timeZone)
   return dueMs
+}
+
+/** Most obstacles pass, such as a move. One that lasts is recorded once, so that it does not delay the retry. */
+function isSkippedForLong(subject: Subject, dueMs: number, context: Context): boolean {
+  const policy = findPolicy(subject, context)
+  const current = findCurrentCopy(sourceFor(subject.metadata), context)
+  const [last] = findHistory(subject, context)
+  if (policy === undefined || current === undefined || last?.status?.phase === 'Failed') return false
+  return Date.now() >= Math.max(dueMs, firstDueMs(policy, current)) + MAX_DELAY_MS
 }
 
 /** The status of a service that only a timer or socket starts does not show its earlier runs. */

@@ -25,7 +25,7 @@ import { type Copy, copiesOf, findCurrent } from '../data-copies/copies.ts'
 import { formatBytes } from '../util/quantities.ts'
 import { isOfReplacedData } from './copy-backups.ts'
 import { describeBackoff } from './pause-backoff.ts'
-import { nextRunMs } from './schedule.ts'
+import { firstDueMs, MAX_DELAY_MS, nextRunMs } from './schedule.ts'
 
 type Backup = Readonly<VolumeBackup>
 
@@ -60,12 +60,11 @@ export interface BackupHealth {
   readonly latestOfCurrent: Backup | undefined
   /** Set if `latest` is suddenly empty, or has replaced data. */
   readonly lastWithData: Backup | undefined
-  /** Most serious first. A source that awaits its first backup has none. */
+  /** Most serious first. */
   readonly problems: readonly BackupProblem[]
 }
 
 const MAX_DURATION_MS = 86_400_000
-const MAX_DELAY_MS = 3_600_000
 const MARGIN_MS = 60_000
 
 export function judgeBackups(source: BackupSource, facts: BackupFacts): BackupHealth {
@@ -80,7 +79,7 @@ export function judgeBackups(source: BackupSource, facts: BackupFacts): BackupHe
     latest && lastWithData && describeEmpty(latest, lastWithData),
     isPaused
       ? undefined
-      : (checkFailure(history, facts) ?? checkUnfinished(history, facts) ?? checkSchedule(history, facts)),
+      : (checkFailure(history, facts) ?? checkUnfinished(history, facts) ?? checkSchedule(source, history, facts)),
     checkRestoreTest(source, facts.restoreTests ?? []),
   ]
   return { latest, latestOfCurrent, lastWithData, problems: problems.filter((problem) => problem !== undefined) }
@@ -128,17 +127,29 @@ function checkUnfinished(history: readonly Backup[], { policy, now }: BackupFact
 }
 
 /** A backup is overdue an hour after its scheduled time, or at the next scheduled time if that is sooner. */
-function checkSchedule(history: readonly Backup[], { policy, now }: BackupFacts): BackupProblem | undefined {
+function checkSchedule(
+  source: BackupSource,
+  history: readonly Backup[],
+  facts: BackupFacts,
+): BackupProblem | undefined {
+  const { policy, now } = facts
   const latest = history.find(({ status }) => status?.phase === 'Completed')
-  const isRunning = history.some(({ status }) => status?.phase === 'Running')
-  if (!policy || policy.spec.suspend || !latest || isRunning) return undefined
+  // The first backups of many sources may be queued at once.
+  const isRunning = history.some(
+    ({ status }) => status?.phase === 'Running' || (!latest && status?.phase === 'Pending'),
+  )
+  if (!policy || policy.spec.suspend || isRunning) return undefined
+  const current = findCurrent(copiesOf(facts.copies ?? [], source))
   const { schedule, timeZone } = policy.spec
-  const dueMs = nextRunMs(schedule, backupTimeMs(latest), timeZone)
+  const dueMs = latest
+    ? nextRunMs(schedule, backupTimeMs(latest), timeZone)
+    : firstDueMs(policy, current, facts.repository)
   if (now.getTime() < dueMs) return undefined
-  const limitMs = Math.min(nextRunMs(schedule, dueMs, timeZone), dueMs + MAX_DELAY_MS) + MARGIN_MS
-  if (now.getTime() < limitMs) return undefined
-  const message = `the next backup is overdue; run "flotilla volume backup ${sourceKey(sourceOf(latest))}" to see why`
-  return { reason: 'BackupOverdue', message, since: new Date(dueMs).toISOString(), evidence: [latest] }
+  const limitMs = latest ? Math.min(nextRunMs(schedule, dueMs, timeZone), dueMs + MAX_DELAY_MS) : dueMs + MAX_DELAY_MS
+  if (now.getTime() < limitMs + MARGIN_MS) return undefined
+  const advice = `run "flotilla volume backup ${sourceKey(source)}" to see why`
+  const message = `the ${latest ? 'next' : 'first'} backup is overdue; ${advice}`
+  return { reason: 'BackupOverdue', message, since: new Date(dueMs).toISOString(), evidence: latest ? [latest] : [] }
 }
 
 /** The message leaves out the command's output, which may contain data and would be sent to receivers. */

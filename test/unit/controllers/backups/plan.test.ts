@@ -27,6 +27,20 @@ test('the first backup is due at once, later ones on schedule, and retries with 
   assert.is(dueAtMs(policy('p', { suspend: true }), []), Number.POSITIVE_INFINITY)
 })
 
+test('a first backup is overdue an hour after its data and its policy exist', () => {
+  const current = recordedCopy('data', { origin: { operation: 'Creation', time: '2026-03-02T01:00:00Z' } })
+  const isOverdue = (time: string, creationTimestamp: string, copies = [current]) => {
+    const facts = { backups: [], copies, policy: { ...policy('p', {}), metadata: { name: 'p', creationTimestamp } } }
+    return (
+      judgeBackups(current.spec.owner, { ...facts, now: new Date(at(time)) }).problems[0]?.reason === 'BackupOverdue'
+    )
+  }
+  assert.not.ok(isOverdue('02T01:59', '2026-03-01T00:00:00Z'))
+  assert.ok(isOverdue('02T02:02', '2026-03-01T00:00:00Z'))
+  assert.not.ok(isOverdue('02T02:02', '2026-03-02T02:00:00Z'))
+  assert.not.ok(isOverdue('09T00:00', '2026-03-01T00:00:00Z', []))
+})
+
 test("a run is not due again because the machine's clock is behind", () => {
   const status = { phase: 'Completed', startTime: '2026-03-02T06:00:00.020Z', snapshotTime: '2026-03-02T05:59:57Z' }
   assert.is(dueAtMs(policy('p', {}), [{ metadata: {}, status } as VolumeBackup]), at('02T12:00'))

@@ -133,6 +133,20 @@ test('the schedule backs up one standby, and the primary only after waiting for 
   assert.equal(await schedule([pod(0, 'master')], failedAgo(20)), ['data-pg-0'])
 })
 
+test('a backup that could not start for an hour is created once, so that its failure records the reason', async () => {
+  const minutesAgo = (minutes: number) => new Date(Date.now() - minutes * 60_000).toISOString()
+  const countCreated = async (originTime: string, ...backups: VolumeBackup[]): Promise<number> => {
+    let count = 0
+    const context = buildContext([], backups, { create: async () => count++ })
+    const copies = cacheOf([copy(0, { origin: { operation: 'Creation', time: originTime } })])
+    await scheduleBackups({ ...context, copies } as unknown as Context, new AbortController().signal)
+    return count
+  }
+  assert.is(await countCreated(minutesAgo(50)), 0)
+  assert.is(await countCreated(minutesAgo(70)), 1)
+  assert.is(await countCreated(minutesAgo(200), failedAgo(100)), 0)
+})
+
 test('the short pause limit and its backoff apply only to a member that may be the primary', async () => {
   const member = { subject: claim(1), location: ofReplicas() }
   const limit = (...pods: Pod[]): number =>
