@@ -18,7 +18,11 @@ const ServerBackupTask = Task.extend({
   warning: z.string().optional().describe('Why the backup key needs attention.'),
 })
 
-const RetentionTask = Task.extend({
+const LockingTask = Task.extend({
+  lockedSinceTime: z.string().optional().describe('Since when every attempt has found the repository locked.'),
+})
+
+const RetentionTask = LockingTask.extend({
   sources: z.array(TrackedRetention).optional().describe('The retention that applies to each volume.'),
 })
 
@@ -29,7 +33,7 @@ const Damage = z.strictObject({
 })
 export type Damage = z.output<typeof Damage>
 
-const VerificationTask = Task.extend({
+const VerificationTask = LockingTask.extend({
   url: z.string().optional().describe('The location to which these results apply.'),
   lastSubset: z.string().optional().describe('The part of the data that was last read without errors, such as 2/20.'),
   damage: Damage.optional().describe(
@@ -73,7 +77,7 @@ export const BackupRepository = defineKind({
         imageBackup: Task.optional().describe('The upload of the loaded images that workloads need.'),
         imageRestore: Task.optional().describe('The restore of the loaded images that no machine has.'),
         retention: RetentionTask.optional().describe('Listing the snapshots and deleting expired ones.'),
-        prune: Task.optional().describe('Freeing the space of deleted snapshots.'),
+        prune: LockingTask.optional().describe('Freeing the space of deleted snapshots.'),
         verification: VerificationTask.optional().describe('The integrity check.'),
       })
       .optional(),

@@ -171,7 +171,7 @@ export async function recordTask(
   name: RepositoryTask,
   signal: AbortSignal,
   work: () => Promise<unknown>,
-  patchStatus: (body: object, cause: unknown) => Promise<unknown>,
+  patchStatus: (body: { status: Record<string, object> }, cause: unknown) => Promise<unknown>,
 ): Promise<boolean> {
   const lastAttemptTime = new Date().toISOString()
   const toFailure = (cause: unknown): { message: string; cause: unknown } => {

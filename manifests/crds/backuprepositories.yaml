@@ -135,6 +135,9 @@ spec:
                     error:
                       description: Why the last attempt failed. Absent after a success.
                       type: string
+                    lockedSinceTime:
+                      description: Since when every attempt has found the repository locked.
+                      type: string
                     sources:
                       description: The retention that applies to each volume.
                       type: array
@@ -232,6 +235,9 @@ spec:
                     error:
                       description: Why the last attempt failed. Absent after a success.
                       type: string
+                    lockedSinceTime:
+                      description: Since when every attempt has found the repository locked.
+                      type: string
                 verification:
                   description: The integrity check.
                   type: object
@@ -244,6 +250,9 @@ spec:
                       type: string
                     error:
                       description: Why the last attempt failed. Absent after a success.
+                      type: string
+                    lockedSinceTime:
+                      description: Since when every attempt has found the repository locked.
                       type: string
                     url:
                       description: The location to which these results apply.

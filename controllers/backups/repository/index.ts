@@ -7,7 +7,7 @@ import { existsSync, mkdtempSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
+import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { isFinished } from '../../../crds/backup/volume-backup.ts'
 import { nextRunMs } from '../../../lib/backups/schedule.ts'
 import { distinctChanges } from '../../../lib/client/informer.ts'
@@ -26,7 +26,7 @@ import { createImageBackups } from '../images/index.ts'
 import type { Catalog } from './catalog.ts'
 import type { RepositoryDeps, Session } from './context.ts'
 import { createKeptReasonWriter } from './kept-reasons.ts'
-import { createLockWait } from './lock-wait.ts'
+import { lockRetryAfterMs } from './lock-wait.ts'
 import { maintain } from './maintenance.ts'
 import { type Readers, watchReaders } from './readers.ts'
 import { measureImports, syncRecords } from './records.ts'
@@ -42,7 +42,6 @@ export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked()
   const { client, log, repositories } = deps
   const cache = createCache()
   const readers = watchReaders(deps)
-  const lockWait = createLockWait()
   let latestCatalog: Promise<Catalog> | undefined
   let isLocked = false
   const openSession = async (signal: AbortSignal): Promise<Session> => {
@@ -78,15 +77,16 @@ export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked()
     const object = repositories.get(REPOSITORY_NAME)
     if (object === undefined || latestCatalog === undefined) return DONE
     try {
-      await maintain({ ...(await openSession(signal)), latestCatalog, readers, lockWait, tryLock, onSnapshotsChanged })
+      await maintain({ ...(await openSession(signal)), latestCatalog, readers, tryLock, onSnapshotsChanged })
     } finally {
       isLocked = false
       deps.onUnlocked()
       imageBackups.onUnlocked()
     }
+    const maintained = await client.get(BackupRepository, REPOSITORY_NAME, { signal })
     const nowMs = Date.now()
     const untilVerificationMs = nextRunMs(object.spec.verifySchedule, nowMs) - nowMs
-    return { requeueAfterMs: Math.min(untilVerificationMs, lockWait.retryAfterMs(nowMs)) }
+    return { requeueAfterMs: Math.min(untilVerificationMs, lockRetryAfterMs(maintained, nowMs)) }
   }
   const catalog = createController({ name: 'backup-catalog', reconcile: reconcileCatalog, timeoutMs: HOUR_MS, log })
   const maintenance = createController({

@@ -1,28 +1,22 @@
 /** The tasks that write to the repository: storing verdicts, deleting expired snapshots, freeing space and verifying. */
 
-import {
-  BackupRepository,
-  findDamage,
-  REPOSITORY_NAME,
-  type RepositoryTask,
-} from '../../../crds/backup/backup-repository.ts'
+import { BackupRepository, findDamage, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { findExpiredImages } from '../../../lib/restic/images.ts'
 import { recordTask } from '../../../lib/restic/repository.ts'
-import { lowPriority, restic } from '../../../lib/restic/run.ts'
+import { lowPriority, ResticError, restic } from '../../../lib/restic/run.ts'
 import { saveVerdict } from '../../../lib/restic/verdicts.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import type { Catalog } from './catalog.ts'
 import { observe, patchRepositoryStatus, type Session } from './context.ts'
-import type { LockWait } from './lock-wait.ts'
+import { isPostponed, type LockingTask } from './lock-wait.ts'
 import type { Readers } from './readers.ts'
 import { type Deletion, observeRetention, planDeletions } from './retention.ts'
-import { verificationDueMs, verify } from './verification.ts'
+import { describeVerification, verificationDueMs, verify } from './verification.ts'
 
 export interface MaintenanceSession extends Session {
   /** The result of the latest listing. It only shows whether there is work; each write lists again. */
   readonly latestCatalog: Promise<Catalog>
   readonly readers: Readers
-  readonly lockWait: LockWait
   /** Holds up new backups until the session ends, because restic needs its exclusive lock. False if one is running. */
   readonly tryLock: () => boolean
   readonly onSnapshotsChanged: () => void
@@ -41,7 +35,12 @@ export async function maintain(session: MaintenanceSession): Promise<void> {
   const read = (): Promise<BackupRepository> => client.get(BackupRepository, REPOSITORY_NAME, { signal })
   const object = await read()
   if (isActive(object, session) && Date.now() >= verificationDueMs(object) && session.tryLock())
-    await verify(object, session, (error) => postpones('verification', error, session))
+    await runTask(
+      'verification',
+      session,
+      () => verify(object, session),
+      (cause) => describeVerification(object, cause),
+    )
   await applyRetention(await read(), session)
 }
 
@@ -76,22 +75,31 @@ async function applyRetention(object: Readonly<BackupRepository>, session: Maint
   })
 }
 
-/** Returns whether the task succeeded. An aborted or postponed task is not recorded, and remains due. */
+/**
+ * Returns whether the task succeeded. An aborted or postponed task has no result, and remains due. `describe` adds fields
+ * to the result, given the cause of a failure.
+ */
 function runTask(
-  name: RepositoryTask,
+  name: LockingTask,
   session: MaintenanceSession,
   work: (session: MaintenanceSession) => Promise<unknown>,
+  describe: (cause: unknown) => object = () => ({}),
 ): Promise<boolean> {
-  const patchStatus = async (body: object, cause: unknown): Promise<void> => {
-    if (!postpones(name, cause, session)) await patchRepositoryStatus(session, body)
+  const patchStatus = async ({ status }: { status: Record<string, object> }, cause: unknown): Promise<void> => {
+    const lockedSinceTime = await readLockedSince(name, cause, session)
+    const isWaiting = lockedSinceTime !== null && isPostponed(lockedSinceTime, Date.now())
+    const result = isWaiting ? {} : { ...status[name], ...describe(cause) }
+    await patchRepositoryStatus(session, { status: { [name]: { ...result, lockedSinceTime } } })
+    if (isWaiting) session.log.info({ task: name }, 'the backup repository is locked; its maintenance is postponed')
   }
   return recordTask(name, session.signal, () => work(session), patchStatus)
 }
 
-function postpones(task: RepositoryTask, error: unknown, { lockWait, log }: MaintenanceSession): boolean {
-  const isPostponed = lockWait.postpones(task, error, Date.now())
-  if (isPostponed) log.info({ task }, 'the backup repository is locked; its maintenance is postponed')
-  return isPostponed
+/** Null, which clears the field, unless the task has failed because of a lock. */
+async function readLockedSince(name: LockingTask, cause: unknown, { client, signal }: Session): Promise<string | null> {
+  if (!(cause instanceof ResticError && cause.reason === 'Locked')) return null
+  const { status } = await client.get(BackupRepository, REPOSITORY_NAME, { signal })
+  return status?.[name]?.lockedSinceTime ?? new Date().toISOString()
 }
 
 function pruneDueMs({ metadata, status }: Readonly<BackupRepository>): number {

@@ -3,8 +3,7 @@ import { type BackupRepository, findDamage } from '../../../crds/backup/backup-r
 import { nextRunMs } from '../../../lib/backups/schedule.ts'
 import { redact } from '../../../lib/restic/repository.ts'
 import { lowPriority, restic } from '../../../lib/restic/run.ts'
-import { errorMessage } from '../../../lib/util/errors.ts'
-import { patchRepositoryStatus, type Session } from './context.ts'
+import type { Session } from './context.ts'
 
 const OUTAGE_RETRY_MS = 3_600_000
 /** Each attempt downloads data and holds up backups, and damage rarely goes away by itself. */
@@ -39,50 +38,39 @@ function hasMoved({ spec, status }: Readonly<BackupRepository>): boolean {
   return (status?.verification?.url ?? spec.url) !== spec.url
 }
 
-/** Stores the result, unless it is postponed. While there is damage, every run reads the part in which it was found. */
-export async function verify(
-  object: Readonly<BackupRepository>,
-  session: Session,
-  postpones: (error: unknown) => boolean,
-): Promise<void> {
-  const known = findDamage(object)
-  const lastSubset = object.status?.verification?.lastSubset
-  const subset = known?.subset ?? nextSubset(object.spec.verifyDataPercent, lastSubset)
-  const time = new Date().toISOString()
-  const failure = await runCheck(subset, session)
-  if (postpones(failure?.error)) return
-  const record = (result: object): Promise<void> =>
-    patchRepositoryStatus(session, {
-      status: { verification: { url: session.repository.url, lastAttemptTime: time, ...result } },
-    })
-  if (failure === undefined) return record({ lastSuccessTime: time, lastSubset: subset, error: null, damage: null })
-  const { message, isDamage } = failure
-  const damage = isDamage ? { message, subset, sinceTime: known?.sinceTime ?? time } : known
-  return record({ error: message, damage })
-}
+class DamageError extends Error {}
 
-interface Failure {
-  readonly error: unknown
-  readonly message: string
-  readonly isDamage: boolean
+/** While there is damage, every run reads the part in which it was found. */
+function chooseSubset(object: Readonly<BackupRepository>): string | undefined {
+  const lastSubset = object.status?.verification?.lastSubset
+  return findDamage(object)?.subset ?? nextSubset(object.spec.verifyDataPercent, lastSubset)
 }
 
 /** restic creates an empty cache inside `cacheDir` for each check, so a cached copy cannot hide damage. */
-async function runCheck(
-  subset: string | undefined,
+export async function verify(
+  object: Readonly<BackupRepository>,
   { repository, cacheDir, signal }: Session,
-): Promise<Failure | undefined> {
+): Promise<void> {
   let finding: string | undefined
   const onLine = (line: string): void => {
     if (DAMAGE_PATTERNS.some((pattern) => pattern.test(line))) finding ??= line.trim()
   }
+  const subset = chooseSubset(object)
   const args = subset ? ['check', `--read-data-subset=${subset}`] : ['check']
   try {
     await restic(repository, args, { cacheDir, prefix: lowPriority(false), onLine, signal })
-    return undefined
   } catch (error) {
-    signal.throwIfAborted()
-    if (finding === undefined) return { error, message: errorMessage(error), isDamage: false }
-    return { error, message: redact(finding, repository).slice(0, MAX_MESSAGE_CHARS), isDamage: true }
+    if (finding === undefined) throw error
+    throw new DamageError(redact(finding, repository).slice(0, MAX_MESSAGE_CHARS), { cause: error })
   }
+}
+
+/** The fields that the result of `verify` has besides those of every task. `cause` is undefined after a success. */
+export function describeVerification(object: Readonly<BackupRepository>, cause: unknown): object {
+  const { url } = object.spec
+  const subset = chooseSubset(object)
+  if (cause === undefined) return { url, lastSubset: subset, damage: null }
+  const known = findDamage(object)
+  if (!(cause instanceof DamageError)) return { url, damage: known }
+  return { url, damage: { message: cause.message, subset, sinceTime: known?.sinceTime ?? new Date().toISOString() } }
 }

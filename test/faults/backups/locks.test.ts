@@ -34,12 +34,21 @@ test('a verification and a prune wait for a lock without a problem in status, an
       await server.process.waitForLine(new RegExp(`"task":"${task}".*maintenance is postponed`), PATIENCE)
     const { stdout } = await runCommand(['status'], server)
     assert.match(stdout, 'no problems found', stdout)
+
+    // As a new leader finds a wait that its predecessor began.
+    const expired = { status: { verification: { lockedSinceTime: new Date(0).toISOString() } } }
+    await admin.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body: expired })
+    await setSchedule('2 3 1 1 *')
+    const hasFailed = async () => (await admin.get(BackupRepository, 'default')).status?.verification?.error
+    assert.match(await until(hasFailed, { what: 'the end of the wait', ...PATIENCE }), 'locked')
+    await admin.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body })
   }
   await restic(await loadRepository(admin, signal), ['backup', tempDir()], { signal, onOpen: whileLocked })
 
   await setSchedule('1 3 1 1 *')
   const haveSucceeded = async () => {
     const { verification, prune } = (await admin.get(BackupRepository, 'default')).status ?? {}
+    if (verification?.lockedSinceTime || prune?.lockedSinceTime) return false
     return [verification, prune].every((task) => task?.lastSuccessTime && task.lastSuccessTime === task.lastAttemptTime)
   }
   await until(haveSucceeded, { what: 'both tasks', ...PATIENCE })
