@@ -44,7 +44,7 @@ function hasNewerDatabaseID(backup: Backup, earlier: Backup): boolean {
 
 /** Completes the sentence "the backup ..." for an entry of `findSuddenlyEmpty`. */
 export function describeEmptiness(backup: Backup, earlier: Backup): string {
-  return isNearlyEmpty(backup, earlier) ? 'is suddenly empty' : 'has replaced data'
+  return isNearlyEmpty(backup, earlier) ? 'is suddenly empty' : 'shows that the data was replaced'
 }
 
 /** An earlier backup of unknown size is assumed to have data. */

@@ -71,14 +71,17 @@ test('the backup of a reinitialized database is marked, and a restore must name 
   const byTime = await start('volume restore pvc/data --at 1s --dry-run').ended
   for (const { name } of [original, reinitialized]) await server.admin.delete(VolumeBackup, name, SHOP)
   assert.not.match(original.stderr, 'warning')
-  assert.match(reinitialized.stderr, /has replaced data.*volume restore pvc\/data -n shop --snapshot 11111111/)
-  assert.match(listing.stdout, /22222222.*has replaced data/)
+  assert.match(
+    reinitialized.stderr,
+    /shows that the data was replaced.*volume restore pvc\/data -n shop --snapshot 11111111/,
+  )
+  assert.match(listing.stdout, /22222222.*shows that the data was replaced/)
   assert.not.match(listing.stdout, /11111111.*replaced/)
   assert.is(restore.code, 1)
   assert.match(restore.stderr, /choose a backup.*--snapshot 11111111.*--snapshot 22222222/)
   assert.is(named.code, 0, named.stderr)
   assert.is(byTime.code, 1)
-  assert.match(byTime.stderr, /has replaced data.*--snapshot 11111111/)
+  assert.match(byTime.stderr, /shows that the data was replaced.*--snapshot 11111111/)
 })
 
 test('a refused pause shows until when the schedule waits', async () => {

@@ -7,10 +7,9 @@ import {
   Machine,
   PersistentVolume,
   PersistentVolumeClaim,
-  ValidatingAdmissionPolicy,
-  ValidatingAdmissionPolicyBinding,
   VolumeBackup,
 } from '../../../crds/index.ts'
+import { ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding } from '../../../crds/kubernetes/admission.ts'
 import { startControlPlane } from '../../support/api/control-plane.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'

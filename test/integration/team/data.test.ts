@@ -159,12 +159,25 @@ test('a restore warns a tenant of an incomplete backup, and refuses an empty one
 })
 
 test('a restore is refused if another backup of its set has replaced data', async () => {
-  const set = { setID: 'set', setMembers: ['data', 'uploads'], totalBytes: 1_000 }
+  const set = { setID: 'set', setMembers: ['data', 'uploads'], totalBytes: 1_000_000 }
   await storeBackup('replaced', 3, { ...set, replacedTime: '2026-01-03T00:00:00Z' })
   await storeBackup('uploads', 3, set, 'uploads')
   const restoreInto = (claimName: string) => tryCreate(VolumeTransfer, { claimName, backupName: 'uploads' }, tenant)
-  assert.match(await restoreInto('uploads'), /^Error.*pvc\/default\/data: the backup has replaced data/)
+  assert.match(await restoreInto('uploads'), /^Error.*pvc\/default\/data: the backup shows that the data was replaced/)
   assert.not.match(await restoreInto('copy'), 'Error')
+
+  // As the controller adds the other claims to an accepted restore.
+  const scope = { namespace: 'default' }
+  const metadata = { name: 'accepted', annotations: { [ACCEPT_EMPTY]: 'true' } }
+  const spec = { claimName: 'uploads', backupName: 'uploads' }
+  const leader = await server.admin.create(VolumeTransfer, { metadata, spec }, scope)
+  const addToGroup = (name = '') => {
+    const member = { claimName: 'data', backupName: 'replaced', group: { name, claimNames: ['data', 'uploads'] } }
+    return tryCreate(VolumeTransfer, member, tenant)
+  }
+  assert.not.match(await addToGroup(leader.metadata.uid), 'Error')
+  assert.match(await addToGroup('other'), 'Error')
+  await server.admin.delete(VolumeTransfer, 'accepted', scope)
 })
 
 test('a reset names the replica that it stops', async () => {

@@ -71,7 +71,7 @@ test('a database that release 0.5.0 found reinitialized is restored only if it i
   const copies = [copy('data', 1, 'old')]
   const inPlace = ofDatabase(4, '2')
   const inNewVolume = ofDatabase(4, '2', { ...ofCopy(3), totalBytes: 900 })
-  const refusal = /has replaced data, so choose a backup.*--snapshot abcdef02.*--snapshot abcdef04/
+  const refusal = /shows that the data was replaced, so choose a backup.*--snapshot abcdef02.*--snapshot abcdef04/
   assert.throws(() => chooseBackup([original, inPlace], DATA, { copies }), refusal)
   assert.throws(() => chooseBackup([original, inNewVolume], DATA, { copies: [copy('data', 3, 'old')] }), refusal)
 
