@@ -240,6 +240,7 @@ function createPodsRunnable(
     conditions: register.conditions,
     onTlsRenewal: renewal?.subscribe,
     onEngine: reportTo(manager, 'docker', register),
+    onContainerFiles: reportTo(manager, 'containerFiles', register),
     ...(socketPath !== undefined && { socketPath }),
     ...(servers && { servers: servers.list, connectToServer }),
     ...(allowedUnsafeSysctls && { allowedUnsafeSysctls }),

@@ -20,6 +20,7 @@ import { findPeers, hasHealthyReplica, type RedundancySources } from '../../lib/
 import { describeStayingState, findStayingCopies, findStayingState } from '../../lib/data-copies/staying.ts'
 import { findSoleCopies } from '../../lib/images/holders.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
+import { findUnmountedData } from '../../lib/workloads/container-files.ts'
 import { isKnownUnreadable } from '../../lib/workloads/machine-state.ts'
 import { mayLeaveState } from '../../lib/workloads/unit-failover.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
@@ -37,9 +38,11 @@ export function machineDataWarnings(context: PluginContext): AdmissionPlugin {
       const previous = request.previous as Machine | undefined
       if (previous === undefined) return
       const listVisible = visibleTo(request, context)
-      if (startsLeavingData(machine, previous)) describeDrain(machine, listVisible, registry).forEach(request.warn)
-      else if (machine.spec?.unschedulable && !previous.spec?.unschedulable)
-        describeCordon(machine, listVisible, registry).forEach(request.warn)
+      const isDrain = startsLeavingData(machine, previous)
+      const isCordon = machine.spec?.unschedulable && !previous.spec?.unschedulable
+      if (!isDrain && !isCordon) return
+      const warnings = (isDrain ? describeDrain : describeCordon)(machine, listVisible, registry)
+      for (const warning of [...warnings, ...describeUnmountedData(machine, listVisible)]) request.warn(warning)
     },
     validateDelete: (object, request) =>
       describeDeletion(object as Machine, visibleTo(request, context), registry).forEach(request.warn),
@@ -76,7 +79,7 @@ function describeDeletion(machine: Readonly<Machine>, listVisible: ListVisible, 
     )
   const images = describeSoleImages(machine, listVisible, registry)
   if (images) data.push(`${images}; see "flotilla image list", and load them again`)
-  return [...data, ...offerRemainingCopies(name, listVisible)]
+  return [...data, ...describeUnmountedData(machine, listVisible), ...offerRemainingCopies(name, listVisible)]
 }
 
 /** "kubectl drain" begins with a plain cordon. */
@@ -89,6 +92,20 @@ function describeCordon(machine: Readonly<Machine>, listVisible: ListVisible, re
   const sources = createRedundancySources(listVisible, registry)
   const warnings = [...describeMachineData(name, ofSameUnits, sources), ...describePinnedData(name, others)]
   return warnings.length > 0 ? [...warnings, ...suggestMove(machine)] : []
+}
+
+function describeUnmountedData({ metadata, status }: Readonly<Machine>, listVisible: ListVisible): string[] {
+  const namespaces = new Set(status?.containerFiles?.map((key) => key.split('/')[0]))
+  const pods = [...namespaces].flatMap((namespace) => listVisible<Pod>(Pod, namespace) ?? [])
+  const atRisk = pods.filter((pod) => pod.spec.nodeName === metadata.name && findUnmountedData(pod))
+  if (atRisk.length === 0) return []
+  const names = abbreviateList(
+    atRisk.map(({ metadata: pod }) => `${pod.namespace}/${pod.name}`),
+    MAX_NAMED,
+  )
+  return [
+    `these pods have data in an image's VOLUME without a volume, and lose it if they leave ${metadata.name}: ${names}; "flotilla status" names the line to add`,
+  ]
 }
 
 function mayBeLeftBehind({ spec, status }: DataCopy, registry: Registry): boolean {

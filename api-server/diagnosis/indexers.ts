@@ -25,6 +25,7 @@ import { findAwaitedTrigger, PROGRESSING } from '../../crds/unit/unit-conditions
 import { findUnfinishedRestart } from '../../crds/unit/unit-restart.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { UNMOUNTED_IMAGE_VOLUME } from '../../lib/workloads/container-files.ts'
 import { failure, isExitedOrSkipped, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { Indexer } from './object-index.ts'
 import type { Handle, ObjectSource } from './source.ts'
@@ -65,7 +66,7 @@ const IS_SETTLED: Readonly<Record<string, HealthPrecheck>> = {
     ({ phase, conditions, containerStatuses = [], initContainerStatuses = [] }) =>
       phase === 'Succeeded' ||
       (conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') === true &&
-        !conditions.some(({ type }) => RESIZE_CONDITIONS.includes(type)) &&
+        !conditions.some(({ type }) => RESIZE_CONDITIONS.includes(type) || type === UNMOUNTED_IMAGE_VOLUME) &&
         [...containerStatuses, ...initContainerStatuses].every(
           ({ restartCount }) => restartCount < CRASH_LOOP_RESTARTS,
         )),

@@ -81,12 +81,13 @@ export class Outage {
     const fleet = this.#fleet
     this.#changeMachines(names, () => ({ spec: DRAINING }))
     for (const name of names) {
-      for (const each of fleet.on(name).filter(isBare)) this.reasons.set(each, NO_CONTROLLER)
       const [first, last]: [Workload[][], Workload[][]] = [[], []]
       for (const { units, members, blockedReason } of fleet.unitGroupsOn(name))
         if (blockedReason) for (const each of members) this.reasons.set(each, blockedReason)
         else (fitsElsewhere(units, fleet.cache.cluster) ? first : last).push(members)
-      const pods = fleet.named(classifyPods(name, fleet.current(fleet.on(name)).pods).toEvict.map(podName))
+      const { toEvict, staying } = classifyPods(name, fleet.current(fleet.on(name)).pods)
+      for (const pod of staying) for (const each of fleet.named([pod.name])) this.reasons.set(each, pod.reason)
+      const pods = fleet.named(toEvict.map(podName))
       for (const group of [...first, ...last, ...pods.map((each) => [each])]) await this.#drainGroup(group, name)
     }
   }

@@ -237,7 +237,7 @@ function findLastReplicas(pods: readonly Readonly<Pod>[], { lastReplicas }: Limi
   return reasons
 }
 
-const NO_PODS: DrainPods = { toEvict: [], terminating: [], unmanaged: [], blocked: [], mirrorPodCount: 0 }
+const NO_PODS: DrainPods = { toEvict: [], terminating: [], staying: [], blocked: [], mirrorPodCount: 0 }
 
 type Group = readonly Readonly<Unit>[]
 
@@ -331,7 +331,7 @@ function buildDrainedCondition(drain: Drain): NewCondition | undefined {
       ...(isFullDrain ? drain.staying : []).map(
         (unitGroup) => `${named(unitGroup.units)} (${unitGroup.blockedReason})`,
       ),
-      ...pods.unmanaged.map((pod) => `${pod} (no controller would recreate it)`),
+      ...pods.staying.map((pod) => `${pod.name} (${pod.reason})`),
     ]),
     globals === 0 ? '' : `staying: ${count(globals)} of Global units`,
     mirrors + pods.mirrorPodCount === 0 ? '' : `staying: ${mirrors + pods.mirrorPodCount} from the machine's own files`,

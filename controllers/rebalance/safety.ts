@@ -1,7 +1,9 @@
 /** Decides whether a move is safe. A rebalance is optional, so it risks neither data nor availability. */
+
 import { hasDurableState } from '../../crds/backup/state-directories.ts'
 import { Deployment, PersistentVolume, PersistentVolumeClaim, type Pod } from '../../crds/index.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
+import { findUnmountedData } from '../../lib/workloads/container-files.ts'
 import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { isWorkloadAvailable, type SimulatedFleet, type Workload } from '../simulated-fleet.ts'
@@ -55,6 +57,7 @@ function desiredReplicas(fleet: SimulatedFleet, workload: Workload): number {
 
 function hasLocalData(fleet: SimulatedFleet, { unit, pod }: Workload): boolean {
   if (pod === undefined) return hasDurableState(unit)
+  if (findUnmountedData(pod)) return true
   return writesToHostDisk(pod) || claimKeysOf(pod).some((key) => !isNfsClaim(fleet, key))
 }
 

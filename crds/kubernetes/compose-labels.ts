@@ -9,6 +9,8 @@ export const MANAGED_BY_LABEL = 'app.kubernetes.io/managed-by'
 export const MANAGED_BY = 'flotilla-compose'
 /** An annotation of pods, which tells a service's current ones from its earlier ones. */
 export const CONFIG_HASH = 'flotilla.dev/compose-config-hash'
+/** On a pod template: how often `--force-recreate` has replaced its pods. The hash does not cover it. */
+export const RECREATION = 'flotilla.dev/compose-recreation'
 /** Exists in every fleet and is empty, so it stands in for a namespace that must not be created before the checks. */
 export const STAND_IN_NAMESPACE = 'kube-public'
 

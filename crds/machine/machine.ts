@@ -191,6 +191,10 @@ export const Machine = defineKind({
           .array(z.string())
           .optional()
           .describe('Pod templates of Compose services, as NAMESPACE/HASH, whose image was pulled in the last hour.'),
+        containerFiles: z
+          .array(z.string())
+          .optional()
+          .describe("Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod."),
         keyHashes: z
           .array(z.string())
           .optional()

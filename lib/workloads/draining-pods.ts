@@ -1,9 +1,10 @@
 /**
  * Classifies the pods of a draining machine. Pods with a controller are evicted and recreated elsewhere. DaemonSet and
- * static pods stay, as do pods without a controller, which would be lost. Pure.
+ * static pods stay, as do pods that would be lost, or lose the data of an image's `VOLUME`. Pure.
  */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
+import { findUnmountedData } from './container-files.ts'
 import { controllerKind } from './owner-references.ts'
 import { isActive, isTerminal } from './pod-state.ts'
 
@@ -12,8 +13,8 @@ export interface DrainPods {
   readonly toEvict: readonly Readonly<Pod>[]
   /** Evicted and terminating. */
   readonly terminating: readonly Readonly<Pod>[]
-  /** Names of the pods without a controller. */
-  readonly unmanaged: readonly string[]
+  /** The pods that a drain does not evict. */
+  readonly staying: readonly { readonly name: string; readonly reason: string }[]
   /** Pods whose eviction was refused, with the reason. */
   readonly blocked: readonly string[]
   /** The number of static pods. */
@@ -30,14 +31,22 @@ export function classifyPods(
   )
   const here = all.filter((pod) => !isMirror(pod))
   const active = here.filter(isActive).toSorted((one, other) => (podName(one) < podName(other) ? -1 : 1))
-  const toEvict = active.filter((pod) => controllerKind(pod) !== undefined)
+  const toEvict = active.filter((pod) => findReasonToStay(pod) === undefined)
   return {
     toEvict,
     blocked: toEvict.map(podName).flatMap((name) => (refused.has(name) ? `${name} (${refused.get(name)})` : [])),
     terminating: here.filter((pod) => !isActive(pod)),
-    unmanaged: active.filter((pod) => controllerKind(pod) === undefined).map(podName),
+    staying: active.flatMap((pod) => {
+      const reason = findReasonToStay(pod)
+      return reason === undefined ? [] : { name: podName(pod), reason }
+    }),
     mirrorPodCount: all.length - here.length,
   }
+}
+
+function findReasonToStay(pod: Readonly<Pod>): string | undefined {
+  if (controllerKind(pod) === undefined) return 'no controller would recreate it'
+  return findUnmountedData(pod) && "a move would lose the data in its image's VOLUME"
 }
 
 /** The name used by the scheduler and in `machineOf`. */

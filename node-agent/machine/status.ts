@@ -89,6 +89,8 @@ export interface MachineFacts {
   /** The IDs of the loaded images on the machine. */
   readonly loadedImages?: readonly string[]
   readonly preparedTemplates?: readonly string[]
+  /** Undefined until the records have been read. */
+  readonly containerFiles?: readonly string[] | undefined
   /** The agent's endpoint, if it has one. */
   readonly endpoint: { readonly address: string; readonly port: number } | undefined
   /** The trusted CAs, reported only if the Machine has the CA annotation. */
@@ -122,6 +124,7 @@ export function statusChange(
     ...buildOptionalList('portConflicts', before, seen),
     ...buildOptionalList('loadedImages', before, seen),
     ...buildOptionalList('preparedTemplates', before, seen),
+    ...buildOptionalList('containerFiles', before, seen),
     ...(seen.cloudConfig && { cloudConfig: seen.cloudConfig }),
     ...(seen.update && { update: updateStatus(before.update, seen.update, now) }),
     ...(seen.update?.slots && { updateSlots: seen.update.slots }),
@@ -144,7 +147,7 @@ export function listValidConditions(status: Status | undefined, bootID: string |
 
 /** The field is absent while the list is empty, because older servers do not know it. */
 function buildOptionalList(
-  field: 'allowedUnsafeSysctls' | 'portConflicts' | 'loadedImages' | 'preparedTemplates',
+  field: 'allowedUnsafeSysctls' | 'portConflicts' | 'loadedImages' | 'preparedTemplates' | 'containerFiles',
   before: Status,
   seen: MachineFacts,
 ): Partial<Status> {

@@ -24,6 +24,7 @@ export interface SubsystemState {
   ingress?: MachineFacts['ingress']
   failingLoops?: MachineFacts['failingLoops']
   portConflicts?: MachineFacts['portConflicts']
+  containerFiles?: MachineFacts['containerFiles']
   diskFailures?: MachineFacts['diskFailures']
   docker: EngineState
   /** The pods as of the last Docker query. */

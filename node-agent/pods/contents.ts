@@ -5,6 +5,7 @@
 
 import { statfsSync } from 'node:fs'
 import { availableParallelism, totalmem } from 'node:os'
+import type { MountSettings } from 'dockerode'
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { ApiClient, IssuedToken } from '../../lib/client/client.ts'
@@ -14,7 +15,7 @@ import { uidOf } from '../bound-objects.ts'
 import type { MachineServices } from '../services/index.ts'
 import type { Contents } from './container-options.ts'
 import type { DownwardApiContext } from './downward-api.ts'
-import type { Sandbox } from './engine.ts'
+import type { ImageInfo, Sandbox } from './engine.ts'
 import { buildEnvironment } from './environment.ts'
 import type { PodContainer } from './plan.ts'
 import type { AllocatedPod } from './resize/allocation.ts'
@@ -24,7 +25,7 @@ import { type PodObjects, watchPodObjects } from './sources.ts'
 import { ContainerError } from './start-failure.ts'
 import type { ClaimedVolumes } from './volumes/claimed.ts'
 import type { FileSources, TokenProjection } from './volumes/files.ts'
-import type { ImageVolumes } from './volumes/image-volumes.ts'
+import type { KeptVolumes } from './volumes/image-volumes.ts'
 import { createVolumes } from './volumes/index.ts'
 
 export interface ContentsOptions extends SandboxesOptions {
@@ -42,10 +43,8 @@ export interface ContentsOptions extends SandboxesOptions {
 const SERVICES_MS = 10_000
 
 export interface ResolvedContents extends Contents {
-  /** Call it once the image is present, before the container's first start. Rejects with a ContainerError. */
-  readonly fillVolumes: (imageId: string) => Promise<void>
-  /** Call it after that, and before each restart. Rejects with a ContainerError. */
-  readonly mountImageVolumes: (imageId: string, imageVolumes: readonly string[]) => Promise<ImageVolumes>
+  /** Fills empty volumes, and prepares the mounts of the image's `VOLUME` paths. Rejects with a ContainerError. */
+  readonly mountImageVolumes: (image: ImageInfo, isFirstRun: boolean, kept: KeptVolumes) => Promise<MountSettings[]>
 }
 
 export interface PodContents {
@@ -94,10 +93,16 @@ export function createPodContents(options: ContentsOptions): PodContents {
           services,
         })
         const mounts = await volumes.mounts({ container, environment, sources, sandbox })
-        const fillVolumes = (imageId: string) => volumes.fill({ pod, container, mounts, imageId, events })
-        const mountImageVolumes = (imageId: string, imageVolumes: readonly string[]) =>
-          volumes.mountImageVolumes({ pod, container, mounts, imageId, events, imageVolumes, sandboxPid: sandbox.pid })
-        return { environment, mounts: mounts.map(({ settings }) => settings), fillVolumes, mountImageVolumes }
+        const request = { pod, container, mounts, events, sandboxPid: sandbox.pid }
+        const mountImageVolumes: ResolvedContents['mountImageVolumes'] = (image, isFirstRun, kept) =>
+          volumes.mountImageVolumes({
+            ...request,
+            imageId: image.id,
+            imageVolumes: image.volumes ?? [],
+            isFirstRun,
+            kept,
+          })
+        return { environment, mounts: mounts.map(({ settings }) => settings), mountImageVolumes }
       } catch (error) {
         if (!(error instanceof ContainerError)) throw error
         const hasChanged = () => objects.versionOf(pod) !== version || error.hasChanged?.() === true

@@ -24,6 +24,17 @@ export const LABEL = {
   podCgroup: 'flotilla.dev/pod-cgroup',
 } as const
 
+/** A volume that Docker has created for a `VOLUME` of the image. */
+export interface AnonymousVolume {
+  /** In the container. */
+  readonly path: string
+  readonly name: string
+  /** On the machine. */
+  readonly source: string
+  /** That of the container. */
+  readonly createdAt: string
+}
+
 export interface EngineContainer {
   readonly id: string
   readonly labels: Readonly<Record<string, string>>
@@ -44,6 +55,8 @@ export interface EngineContainer {
   readonly logPath?: string | undefined
   /** As Docker has applied it. Absent until the container is inspected. */
   readonly size?: ContainerSize | undefined
+  /** Absent if it has none. */
+  readonly anonymousVolumes?: readonly AnonymousVolume[]
   /** Docker no longer has it; it is known from the agent's record (history.ts). */
   readonly isRemoved?: true
   /** Why the container is broken. Its state is then derived from Docker's list and the process table. */

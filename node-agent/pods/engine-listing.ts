@@ -1,8 +1,9 @@
 /** Lists Docker's containers, inspecting only those that changed. */
+import { posix } from 'node:path'
 import type Dockerode from 'dockerode'
 import { batches } from '../../lib/util/batches.ts'
 import type { Inspector } from './broken-containers.ts'
-import { type EngineContainer, LABEL } from './engine-container.ts'
+import { type AnonymousVolume, type EngineContainer, LABEL } from './engine-container.ts'
 import { enforceOomGroup, isOomKillLogged } from './oom.ts'
 import { hasVanished, readProcessTable } from './processes.ts'
 import { appliedSize } from './sandbox/resources.ts'
@@ -118,16 +119,18 @@ export async function inspectContainer(
   }
 }
 
-function toEngineContainer({
-  Id,
-  Config,
-  State,
-  Image,
-  HostConfig,
-  LogPath,
-  Path,
-  NetworkSettings,
-}: Dockerode.ContainerInspectInfo): EngineContainer {
+function listAnonymousVolumes({ Mounts, HostConfig, Created }: Dockerode.ContainerInspectInfo): AnonymousVolume[] {
+  const requested = new Set((HostConfig.Mounts ?? []).map(({ Source }) => Source))
+  return (Mounts ?? []).flatMap(({ Name: name, Source: source, Destination }) =>
+    name && source && !requested.has(name)
+      ? { path: posix.resolve('/', Destination), name, source, createdAt: Created }
+      : [],
+  )
+}
+
+function toEngineContainer(info: Dockerode.ContainerInspectInfo): EngineContainer {
+  const { Id, Config, State, Image, HostConfig, LogPath, Path, NetworkSettings } = info
+  const anonymousVolumes = listAnonymousVolumes(info)
   const networks = Object.values(NetworkSettings.Networks ?? {})
   const mayQuoteSecret = State.Error && [...readSecretArguments(Config.Env).values()].includes(Path)
   const assigned = State.Running ? Config.Labels?.[LABEL.address]?.split('/')[0] : undefined
@@ -146,6 +149,7 @@ function toEngineContainer({
     address: assigned ?? networks.map(({ IPAddress }) => IPAddress).find(Boolean),
     logPath: LogPath || undefined,
     size: appliedSize(HostConfig),
+    ...(anonymousVolumes.length > 0 && { anonymousVolumes }),
   }
 }
 

@@ -68,7 +68,8 @@ export interface Engine {
   start(id: string): Promise<void>
   /** Sends the stop signal, then SIGKILL after the grace period. Resolves when the container has exited. */
   stop(id: string, graceSeconds: number): Promise<void>
-  remove(id: string): Promise<void>
+  /** Also removes its anonymous volumes, unless `keepsVolumes`. */
+  remove(id: string, keepsVolumes?: boolean): Promise<void>
   /** Changes the cgroup of a container. It cannot lift a limit. */
   resize(id: string, size: ContainerSize): Promise<void>
   /** Kills the command and rejects on timeout (`DeadlineError`) or abort. Calls `onAnswer` at Docker's first response. */
@@ -174,8 +175,10 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
         () => ignoreStatus(container(id).stop({ t: graceSeconds }), 304, 404),
         graceSeconds * 1_000 + scaledTimeout(STOP_MARGIN_MS),
       ).finally(() => invalidate(id)),
-    remove: (id) =>
-      call(() => ignoreStatus(container(id).remove({ force: true, v: true }), 404, 409)).finally(() => invalidate(id)),
+    remove: (id, keepsVolumes = false) =>
+      call(() => ignoreStatus(container(id).remove({ force: true, v: !keepsVolumes }), 404, 409)).finally(() =>
+        invalidate(id),
+      ),
     resize: (id, size) => call(() => resize(container(id), size)).finally(() => invalidate(id)),
     run: (id, command, timeoutMs, signal, onAnswer) =>
       translateErrors(() =>

@@ -13,6 +13,7 @@ import type { DataCopies } from '../data-copies/index.ts'
 import { openObjectCache } from '../object-cache.ts'
 import type { StaticObjectSource } from '../static/index.ts'
 import { reconcileMirrors } from '../static/mirrors.ts'
+import { type FilesOptions, openContainerFiles } from './files/index.ts'
 import { openPodManager } from './known-pods.ts'
 import { reconcile } from './reconciler.ts'
 import type { ReconcilerOptions } from './reconciler-options.ts'
@@ -22,7 +23,8 @@ import { createPodStatusWriter } from './status-writer.ts'
 import { watchClaimedVolumes } from './volumes/claimed.ts'
 
 export interface PodsOptions
-  extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'writer' | 'loop' | 'tokenGeneration'> {
+  extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'files' | 'writer' | 'loop' | 'tokenGeneration'>,
+    Pick<FilesOptions, 'onContainerFiles'> {
   /** Subscribes to the renewals of the machine's certificate. */
   readonly onTlsRenewal?: ((listener: () => void) => void) | undefined
   /** Static pods, which run independently of the API server. */
@@ -76,6 +78,7 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
     log,
   })
   const records = await openRecords(dataDir, log)
+  const files = await openContainerFiles({ ...options, pods, onChange: loop.wake })
   void informer.ready.then(loop.wake)
   const unsubscribes = [staticPods.subscribe(loop.wake), options.loadedImages?.subscribe(loop.wake)]
   const writer = createPodStatusWriter({ client, pods: bound, wake: loop.wake, log, signal })
@@ -89,8 +92,9 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
   })
   await Promise.all([
     informer.start(signal),
-    reconcile({ ...options, pods, claimed, records, writer, loop, tokenGeneration: () => renewals }, signal),
+    reconcile({ ...options, pods, claimed, records, files, writer, loop, tokenGeneration: () => renewals }, signal),
     mirrors,
+    files.run(signal),
   ])
   for (const unsubscribe of unsubscribes) unsubscribe?.()
   await writer.idle()

@@ -57,6 +57,8 @@ export interface PodView extends ResizeView {
   readonly isPressureVictim?: boolean | undefined
   /** A shutdown of the machine stopped the pod, and its restart policy does not let it run again. */
   readonly isShutdownVictim?: boolean
+  /** See `FileKeeper.unmountedData`. */
+  readonly unmountedData?: string | undefined
   /** When the agent first saw the deletion. */
   readonly deletedAtMs?: number | undefined
 }
@@ -214,6 +216,11 @@ export function isInMemory({ emptyDir }: PodVolume): boolean {
   return emptyDir?.medium === 'Memory'
 }
 
+/** Whether it is a claim, a host path or an NFS export. */
+export function isPersistent(volume: PodVolume | undefined): boolean {
+  return Boolean(volume?.persistentVolumeClaim ?? volume?.ephemeral ?? volume?.hostPath ?? volume?.nfs)
+}
+
 /** Only a running sandbox has an address, and a pid through which in-memory volumes and subPaths are reached. */
 function needsSandbox({ spec }: Readonly<Pod>): boolean {
   const { volumes = [] } = spec
@@ -227,9 +234,9 @@ function needsSandbox({ spec }: Readonly<Pod>): boolean {
   const hasSubPath = containersOf(spec).some(({ volumeMounts = [] }) =>
     volumeMounts.some((one) => one.subPath || one.subPathExpr),
   )
-  // An image's VOLUME inside a claim is mounted like a subPath, and is unknown until the image has been pulled.
-  const hasClaim = volumes.some(({ persistentVolumeClaim }) => persistentVolumeClaim)
-  return hasSubPath || hasClaim || volumes.some(isInMemory) || [...files, ...variables].some(isOfAddress)
+  // An image's VOLUME inside a volume is mounted like a subPath, and is unknown until the image has been pulled.
+  const hasWritableVolume = volumes.some((volume) => volume.emptyDir || isPersistent(volume))
+  return hasSubPath || hasWritableVolume || [...files, ...variables].some(isOfAddress)
 }
 
 /** Ephemeral containers join the running sandbox and are never restarted. */

@@ -12,6 +12,7 @@ import type { Policies } from '../network-policy/index.ts'
 import type { MachineServices } from '../services/index.ts'
 import type { ConnectToServer } from './api-upstreams.ts'
 import type { EngineState } from './engine.ts'
+import type { ContainerFiles } from './files/index.ts'
 import type { PodIdentities } from './identities.ts'
 import type { PodManager } from './known-pods.ts'
 import type { ObservedPod } from './observed-pod.ts'
@@ -46,6 +47,7 @@ export interface ReconcilerOptions {
   readonly pods: PodManager
   readonly claimed: ClaimedVolumes
   readonly records: Records
+  readonly files: ContainerFiles
   readonly writer: PodStatusWriter
   readonly loop: Loop
   readonly log: Logger

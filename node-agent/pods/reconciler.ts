@@ -17,6 +17,7 @@ import { createPodContents } from './contents.ts'
 import { isDockerInstalled } from './docker-socket.ts'
 import { type Engine, EngineUnavailableError, idleEngineState, openEngine } from './engine.ts'
 import { createPressureAdmission, runEvictions } from './evictions.ts'
+import type { FileKeeper } from './files/index.ts'
 import { createHooks } from './hooks.ts'
 import { createImageCleaner, type ImageCleaner } from './image-cleaner.ts'
 import { createPodNetwork } from './network/index.ts'
@@ -88,8 +89,7 @@ async function whilePodsExist(
   const sync = async (): Promise<Result> => {
     // Uninstalling a broken Docker ends its problem, even if the socket file remains.
     if (!pods.hasPods() && !isDockerInstalled()) await checkIdleDocker(signal, socketPath)
-    const engine = withLogArchive(await openEngine(socketPath), rounds, options)
-    await withEngine(engine, rounds, options, signal)
+    await withEngine(await openEngine(socketPath), rounds, options, signal)
     return AGAIN
   }
   // A machine whose Docker is broken must not look healthy because its pods have left.
@@ -101,8 +101,13 @@ async function whilePodsExist(
   await Promise.all([relaying, watching])
 }
 
-/** Docker deletes a container's log with the container, so every removal archives it first. */
-function withLogArchive(engine: Engine, rounds: RoundState, { logArchive }: ReconcilerOptions): Engine {
+/** Docker deletes a container's log and files with the container, so every removal saves them first. */
+function withSafeRemoval(
+  engine: Engine,
+  files: FileKeeper,
+  rounds: RoundState,
+  { logArchive }: ReconcilerOptions,
+): Engine {
   // A removal that Docker keeps failing must not copy the log with every attempt.
   const copies = new Map<string, Promise<void>>()
   const remove = async (id: string): Promise<void> => {
@@ -112,6 +117,7 @@ function withLogArchive(engine: Engine, rounds: RoundState, { logArchive }: Reco
     const container = byId.get(id)
     if (container && logArchive && !copies.has(id)) copies.set(id, logArchive.keep(container))
     await copies.get(id)
+    await files.detach(id)
     await engine.remove(id)
   }
   return { ...engine, remove }
@@ -119,7 +125,7 @@ function withLogArchive(engine: Engine, rounds: RoundState, { logArchive }: Reco
 
 /** Runs until shortly after the last pod is gone, or until Docker becomes unavailable. */
 async function withEngine(
-  engine: Engine,
+  connected: Engine,
   rounds: RoundState,
   options: ReconcilerOptions,
   signal: AbortSignal,
@@ -127,9 +133,11 @@ async function withEngine(
   const { pods, loop } = options
   const leaving = childController(signal)
   setMaxListeners(0, leaving.signal)
+  const files = options.files.connect(connected, leaving.signal)
+  const engine = withSafeRemoval(connected, files, rounds, options)
   const workers = new Map<string, PodWorkerState>()
   const images = createImageCleaner(engine, options.dataDir, options.log, options.loadedImages)
-  const tools = createTools(engine, images, options, workers, leaving.signal)
+  const tools = createTools({ engine, images, files }, options, workers, leaving.signal)
   const unsubscribes = [options.network.subscribe(loop.wake), options.pressure?.subscribe(loop.wake)]
   const following = Promise.all([
     watchDocker(engine, loop.wake, leaving.signal),
@@ -204,8 +212,7 @@ async function watchDocker(engine: Engine, wake: () => void, signal: AbortSignal
 }
 
 function createTools(
-  engine: Engine,
-  images: ImageCleaner,
+  { engine, images, files }: Pick<Tools, 'engine' | 'files'> & { readonly images: ImageCleaner },
   options: ReconcilerOptions,
   workers: Map<string, PodWorkerState>,
   signal: AbortSignal,
@@ -216,6 +223,7 @@ function createTools(
   const contents = createPodContents({ ...options, engine, onChange: loop.wake, signal })
   return {
     engine,
+    files,
     records: options.records,
     admit: createPressureAdmission(options.pressure),
     observation: { number: 0 },
@@ -244,6 +252,7 @@ function createTools(
     address,
     forget: async (uid) => {
       const pod = pods.list().find((one) => uidOf(one) === uid)
+      await files.release(uid)
       await contents.forget(uid)
       if (pod?.metadata.deletionTimestamp && !isStaticUid(uid)) await confirmDeletion(client, pod, signal)
       // Finalizers, such as the Job controller's, keep the object for a while.

@@ -56,6 +56,7 @@ export async function round(
   tools.syncContents(listed)
   const observed = observedPods(await listing)
   rounds.observed = observed
+  tools.files.sync(observed)
   const known = new Set(listed.map(uidOf))
   tools.network.sync(listed, observed, areSynced || copied.every((uid) => known.has(uid)))
   options.onPods?.([...observed.values()])
@@ -166,6 +167,7 @@ function syncPod(
     evictionMessage,
     isPressureVictim,
     isShutdownVictim: tools.records.isShutdownVictim(uidOf(pod)),
+    unmountedData: tools.files.unmountedData(uidOf(pod)),
     deletedAtMs,
     bootTimeMs: readBootTimeMs(),
     nowMs,

@@ -3,6 +3,7 @@ import { RESIZE_CONDITIONS, RESIZED } from '../../crds/kubernetes/pod/resize.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import { HOST_CRASHED } from '../../crds/machine/host-crash.ts'
 import { formatTime } from '../../lib/time/format.ts'
+import { findUnmountedData, UNMOUNTED_IMAGE_VOLUME } from '../../lib/workloads/container-files.ts'
 import { withDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
 import { INTERRUPTED } from '../../lib/workloads/exits.ts'
 import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
@@ -73,7 +74,8 @@ export function statusInputs(view: PodView, address: string): StatusInputs {
   const hasFailed = startFailures.size > 0 || containers.some((one) => hasExited(one) && !hasSucceeded(one))
   if (hasFailed || backoffsMs.size > 0 || pod.spec.activeDeadlineSeconds !== undefined) return undefined
   const states = containers.flatMap((one) => [one, health(one).isStarted, health(one).isReady])
-  return [pod, address, evictionMessage, ...(view.resizeFailures?.values() ?? []), ...observed.sandboxes, ...states]
+  const messages = [evictionMessage, view.unmountedData]
+  return [pod, address, ...messages, ...(view.resizeFailures?.values() ?? []), ...observed.sandboxes, ...states]
 }
 
 /** Compares by identity: the pod and its containers are replaced when they change. */
@@ -292,12 +294,19 @@ function conditionsOf(
     buildCondition('ContainersReady', areReady, why),
     buildCondition('Ready', isReady, areReady ? { reason: 'ReadinessGatesNotReady', message: '' } : why),
     ...resizeConditions(view),
+    ...unmountedDataConditions(view),
   ]
   const before = pod.status?.conditions ?? []
-  const others = before.filter(({ type }) => !all.some((one) => one.type === type) && !RESIZE_CONDITIONS.includes(type))
+  const ownTypes = [...all.map(({ type }) => type), ...RESIZE_CONDITIONS, UNMOUNTED_IMAGE_VOLUME]
+  const others = before.filter(({ type }) => !ownTypes.includes(type))
   const { generation } = pod.metadata
   const observed = generation === undefined ? {} : { observedGeneration: generation }
   return [...all.map((one) => withTransitionTime({ ...observed, ...one }, before, now)), ...others]
+}
+
+function unmountedDataConditions({ pod, unmountedData }: PodView): Condition[] {
+  const message = unmountedData ?? findUnmountedData(pod)?.message
+  return message ? [{ type: UNMOUNTED_IMAGE_VOLUME, status: 'True', reason: 'DataWritten', message }] : []
 }
 
 /** Keeps `lastTransitionTime` unless the status changed. */

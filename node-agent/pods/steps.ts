@@ -16,6 +16,7 @@ import { connectWaitingClient } from './attached-start.ts'
 import type { ResolvedContents } from './contents.ts'
 import { dockerBackoffMs } from './docker-restarts.ts'
 import { type Engine, type EngineContainer, EngineUnavailableError, type Sandbox } from './engine.ts'
+import type { FileKeeper } from './files/index.ts'
 import { requestedRun } from './history.ts'
 import type { Hooks } from './hooks.ts'
 import { chooseCheckMode, ensureImage, ensureIntactSandboxImage, type ImageSources } from './images.ts'
@@ -41,6 +42,7 @@ export interface StepDependencies {
   readonly observation: Observation
   readonly engine: Engine
   readonly records: Records
+  readonly files: FileKeeper
   /** Throws a ContainerError while the machine accepts no new pod like this one. */
   readonly admit: (pod: Readonly<Pod>) => void
   /** Throws unless the pod is checkpointed, so that the agent knows it after a reboot. */
@@ -261,24 +263,24 @@ async function createContainer(
 ): Promise<string> {
   const { engine, onEvent, signal } = tools
   const { name, image = '' } = container
-  const { environment, mounts, fillVolumes, mountImageVolumes } = await tools.contents(pod, container, sandbox)
+  const { environment, mounts, mountImageVolumes } = await tools.contents(pod, container, sandbox)
   const fileMounts = [
     ...(await tools.sandboxes.dns.mounts(pod, container)),
     ...(await tools.terminationMessages.mounts(pod, container, attempt)),
   ]
+  const kept = await tools.files.prepare(pod, container, attempt)
   const checkMode = chooseCheckMode(subject.latestContainer(name), memory.startFailures.get(name))
   const { namespace } = pod.metadata
   const callbacks = { ...tools.imageSources, namespace, checkMode, recordEvent: onEvent.bind(undefined, pod) }
   const imageInfo = await ensureImage(engine, container, await tools.logins(pod, image), callbacks, signal)
   const { user: imageUser, healthCheck, pinnedId, volumes = [] } = imageInfo
   refuseRoot(pod, container, imageUser)
-  if (attempt === 0) await fillVolumes(imageInfo.id)
-  const { mounts: imageMounts, warning } = await mountImageVolumes(imageInfo.id, volumes)
-  if (warning && attempt === 0) onEvent(pod, 'Warning', 'UnmountedImageVolume', warning)
+  const imageMounts = await mountImageVolumes(imageInfo, attempt === 0, kept)
   const contents = { environment, mounts: [...mounts, ...imageMounts, ...fileMounts] }
   const targetId = targetOf(container, subject)
   const request = { pod, container, attempt, sandboxId: sandbox.id, targetId, contents, imageUser, healthCheck }
   const id = await engine.create(await tools.sandboxes.containerOptions({ ...request, pinnedId }))
+  await tools.files.attach(pod, id, volumes.length > 0)
   onEvent(pod, 'Normal', 'Created', `Created container: ${name}`)
   return id
 }

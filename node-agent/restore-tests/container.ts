@@ -69,9 +69,8 @@ export async function startContainer(request: ContainerRequest, host: ContainerH
   const sandboxId = await start(await sandboxes.sandboxOptions(pod, 0, async () => `${LOOPBACK}/8`))
   const sandbox = await engine.inspect(sandboxId)
   if (sandbox === undefined) throw new Error('the sandbox of the test was removed; run the test again')
-  const { environment, mounts, fillVolumes, mountImageVolumes } = await podContents.resolve(pod, container, sandbox)
-  await fillVolumes(image.id)
-  const { mounts: imageMounts } = await mountImageVolumes(image.id, image.volumes ?? [])
+  const { environment, mounts, mountImageVolumes } = await podContents.resolve(pod, container, sandbox)
+  const imageMounts = await mountImageVolumes(image, true, [])
   const contents = { environment, mounts: [...mounts, ...imageMounts, ...(await sandboxes.dns.mounts(pod, container))] }
   await sandboxes.dns.write(pod, sandbox)
   return start(

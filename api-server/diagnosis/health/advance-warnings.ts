@@ -24,7 +24,10 @@ import type { Assessment, Notice, Problem } from '../../../lib/diagnosis/report.
 import type { Ingress } from '../../../lib/ingress/class.ts'
 import { CA_DAYS } from '../../../lib/pki/certificates.ts'
 import { bundleExpiryMs, describeExpiry, KEYRING_WARNING_MS, MAX_WARNING_MS } from '../../../lib/pki/expiry.ts'
+import { findUnmountedData, UNMOUNTED_IMAGE_VOLUME } from '../../../lib/workloads/container-files.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { isActive } from '../../../lib/workloads/pod-state.ts'
+import { findTopOwner } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { findExpiringCertificates } from './ingress.ts'
 import { checkRecoveredImage, findRecoveredImages } from './recovered-images.ts'
@@ -39,17 +42,39 @@ const NOTICE_REASONS: readonly string[] = [UNCLEAN_SHUTDOWN, EARLY_ERASURE]
 const CA_LIFETIME_MS = CA_DAYS * 86_400_000
 
 export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
+  const pods = await view.listCandidates<Pod>(Pod)
   const objects: PartialObject[] = [
     ...view.list(Machine),
     ...view.list(UpdatePolicy),
     ...(await view.listCandidates<PersistentVolumeClaim>(PersistentVolumeClaim)),
-    ...(await view.listCandidates<Pod>(Pod)),
+    ...pods,
     ...view.list(network.Ingress),
     ...listUserTokens(view),
     ...findRecoveredImages(view),
   ]
   const found = objects.flatMap((object) => checkObject(object, view).map((warning) => toProblem(object, warning)))
-  return found.filter(({ cause }) => !NOTICE_REASONS.includes(cause.reason))
+  return [
+    ...found.filter(({ cause }) => !NOTICE_REASONS.includes(cause.reason)),
+    ...findUnmountedDataProblems(pods, view),
+  ]
+}
+
+/** One for each workload, because its replicas need the same line. */
+function findUnmountedDataProblems(pods: readonly Readonly<Pod>[], view: View): Problem[] {
+  const problems = new Map<string | undefined, Problem>()
+  for (const pod of pods)
+    for (const warning of checkUnmountedData(pod)) {
+      const owner = findTopOwner(pod, view)
+      problems.set(owner.metadata.uid, { ...toProblem(owner, warning), summary: 'has data outside its volumes' })
+    }
+  return [...problems.values()]
+}
+
+function checkUnmountedData(pod: Readonly<Pod>): Warning[] {
+  const { message, lastTransitionTime } = (isActive(pod) && findUnmountedData(pod)) || {}
+  if (message === undefined) return []
+  const since = lastTransitionTime ?? undefined
+  return [{ reason: UNMOUNTED_IMAGE_VOLUME, message, machine: pod.spec.nodeName, since }]
 }
 
 export function findMachineNotices(view: View): Notice[] {
@@ -63,6 +88,7 @@ export function findMachineNotices(view: View): Notice[] {
 export function explainAdvanceWarnings(object: PartialObject, assessment: Assessment, view: View): Assessment {
   // The verdict of a claim already has its warning.
   const warnings = isOfKind(object, PersistentVolumeClaim) ? [] : checkObject(object, view)
+  if (isOfKind(object, Pod)) warnings.push(...checkUnmountedData(object as Pod))
   if (warnings.length === 0) return assessment
   const because = [...assessment.because, ...warnings.map(({ reason, message }) => `${reason}: ${message}`)]
   const next = [...assessment.next, ...new Set(warnings.flatMap((warning) => warning.next ?? []))]

@@ -26,6 +26,7 @@ import { createController, createTrigger, DONE, type Reconcile } from '../../../
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { homeOfUnit } from '../../../lib/data-copies/movable.ts'
 import { readMembers } from '../../../lib/server-api/member-requests.ts'
+import { machineOfPod } from '../../../lib/workloads/pod-state.ts'
 import { findDnsWait } from '../../dns-names/departure.ts'
 import type { VolumeTransfersOptions } from '../../volume-transfer/index.ts'
 import { apply, REMOVED_MACHINE } from './apply.ts'
@@ -105,6 +106,7 @@ async function observe(
     transfers,
     copies: activeRequest(machine)?.moveVolumes ? (await client.list(DataCopy, { signal })).items : [],
     residentUnits: units.inGroup(homeOfUnit, name),
+    pods: options.pods.inGroup(machineOfPod, name),
     etcd: activeRequest(machine)?.etcdMember ? await observeEtcd(client, signal) : undefined,
     images: await observeImages(machine, options, signal),
     dnsWait: findDnsWait(machine, { names: options.dnsNames.list(), machines: machines.list(), now: new Date() }),

@@ -1,10 +1,16 @@
 /** Fails a request that was to move a machine's data, if a copy that no move takes along would stay there. Pure. */
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { DrainRequest } from '../../../crds/machine/drain-fields.ts'
 import { requestStatus } from '../../../crds/machine/drain-request.ts'
+import { isMirror } from '../../../crds/machine/mirror.ts'
 import { type Copy, findCurrent, ownerKey } from '../../../lib/data-copies/copies.ts'
 import { describeChoices, findSoleDataCopies } from '../../../lib/data-copies/on-machine.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
+import { findUnmountedData } from '../../../lib/workloads/container-files.ts'
+import { podName } from '../../../lib/workloads/draining-pods.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { controllerKind } from '../../../lib/workloads/owner-references.ts'
+import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { fail, type Incomplete, type Observed } from './steps.ts'
 
 const MAX_NAMED = 3
@@ -33,6 +39,21 @@ export function checkKeptData({ remove, moveVolumes }: DrainRequest, observed: O
   return fail(
     `${name} keeps data that may exist nowhere else: ${abbreviateList(undecided, MAX_NAMED)}. ` +
       'To leave it on the disk, remove the machine without --move-volumes',
+  )
+}
+
+/** Such a pod stays during a drain, but a removal would end it, and the move of its claims would take it along. */
+export function checkUnmountedData(request: DrainRequest, { machine, pods = [] }: Observed): Incomplete | undefined {
+  if (!isMachineReady(machine)) return undefined
+  const hasClaim = ({ spec }: Readonly<Pod>) => spec.volumes?.some((volume) => volume.persistentVolumeClaim)
+  const names = pods
+    .filter((pod) => isActive(pod) && findUnmountedData(pod) && controllerKind(pod) !== 'DaemonSet' && !isMirror(pod))
+    .filter((pod) => request.remove || (request.moveVolumes && hasClaim(pod)))
+    .map(podName)
+  if (names.length === 0) return undefined
+  return fail(
+    `the data in the image's VOLUME of ${abbreviateList(names, MAX_NAMED)} would be left behind. ` +
+      `Uncordon ${machine.metadata.name} and mount the volume that "flotilla status" names, or delete the pod to give the data up`,
   )
 }
 

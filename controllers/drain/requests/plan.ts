@@ -12,13 +12,14 @@ import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { canReceiveCopy, findSoleCopies } from '../../../lib/images/holders.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { checkQuorum, isLostServer, removeMember, removeUnreachableMember } from './etcd-member.ts'
-import { checkKeptData } from './kept-data.ts'
+import { checkKeptData, checkUnmountedData } from './kept-data.ts'
 import { moveVolumes } from './move-volumes.ts'
 import { listStayingReplicas } from './staying-replicas.ts'
 import { type Action, fail, type Incomplete, type Observed, type Step } from './steps.ts'
 
 const STEPS: readonly Step[] = [
   checkQuorum,
+  checkUnmountedData,
   moveVolumes,
   awaitTransfers,
   checkKeptData,

@@ -1,6 +1,6 @@
 /** The input and output of the steps of a drain request. */
 import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
-import type { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
+import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import type { ClaimOwner } from '../../../crds/kubernetes/replicated-claims.ts'
 import type { DrainRequest, DrainStatus } from '../../../crds/machine/drain-fields.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -30,6 +30,8 @@ export interface Observed {
   readonly copies: readonly Copy[]
   /** The Units whose `homeOfUnit` is this machine. */
   readonly residentUnits: readonly Readonly<Unit>[]
+  /** The pods that are bound to the machine. */
+  readonly pods?: readonly Readonly<Pod>[]
   /** Only for a request that names a member, and only if the servers manage etcd. */
   readonly etcd?: ObservedEtcd | undefined
   /** Only for the removal of a machine that stores loaded images. */

@@ -2,6 +2,7 @@
 
 import { claims } from './claims.ts'
 import { conflicts } from './conflicts.ts'
+import { containerFiles } from './container-files.ts'
 import { disk } from './disk.ts'
 import { hostPorts } from './host-ports.ts'
 import { machineId } from './machine-id.ts'
@@ -67,6 +68,7 @@ export const PREFERENCES: readonly Rule[] = [
   podAffinity,
   spread,
   podSpread,
+  containerFiles,
   preparedImage,
 ]
 

@@ -17,6 +17,8 @@ export interface PodConstraints {
   readonly toleratedPressures?: readonly Pressure[]
   /** The pod's template, as a Machine's `status.preparedTemplates` would list it. */
   readonly template?: string
+  /** The pod's workload, as a Machine's `status.containerFiles` would list it. */
+  readonly succession?: string
   /** Higher priorities are scheduled first. */
   readonly priority?: number
 }

@@ -1,5 +1,7 @@
 /** Removes a damaged layer. Docker reuses a layer, whatever its state, until no image or container refers to it. */
+
 import type { ContainerInfo, ImageInfo as ImageSummary } from 'dockerode'
+import { listIfExists } from '../../../lib/os/files.ts'
 import type { LogArchive } from '../../logs/archive.ts'
 import { call, type Engine, isRefusal, LABEL } from '../../pods/engine.ts'
 import { FILL_CONTAINER_PREFIX } from '../../pods/volumes/image-copy.ts'
@@ -83,7 +85,9 @@ export async function removeLayerUsers(
     // A container with a damaged layer must be removed even if Docker cannot describe it.
     const container = await engine.inspect(Id).catch(() => undefined)
     if (container) await logArchive?.keep(container)
-    await engine.remove(Id)
+    // The pod's next container takes over the volumes that have files (pods/files).
+    const contents = await Promise.all((container?.anonymousVolumes ?? []).map(({ source }) => listIfExists(source)))
+    await engine.remove(Id, container === undefined || contents.flat().length > 0)
   }
   for (const { image } of images) {
     // Without `noprune`, Docker also removes the untagged parents, which may be healthy.

@@ -142,7 +142,7 @@ async function moveUnlessPresent(source: Buffer, destination: Buffer): Promise<v
   await moving.catch(ignoreErrno('EEXIST', 'ENOTEMPTY', 'ENOTDIR'))
 }
 
-async function isEmptyDirectory(path: string): Promise<boolean> {
+export async function isEmptyDirectory(path: string): Promise<boolean> {
   const directory = await opendir(path).catch(ignoreErrno('ENOTDIR'))
   if (directory === undefined) return false
   try {

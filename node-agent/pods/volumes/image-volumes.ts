@@ -1,101 +1,213 @@
 /**
- * Docker mounts a temporary volume at each `VOLUME` path of an image that has no mount of its own, even inside another
- * mount. Inside a claim, the agent therefore mounts the claim's own directory there.
+ * Docker mounts an anonymous volume at each `VOLUME` path of an image that has no mount of its own, even inside another
+ * mount. There, the agent mounts the enclosing volume's own directory instead. Elsewhere, it mounts the directory that
+ * it has kept from the previous container (../files), whose data it copies once a volume is mounted in its place.
  */
-import { posix } from 'node:path'
+import { existsSync } from 'node:fs'
+import { type FileHandle, mkdir, rename } from 'node:fs/promises'
+import { dirname, join, posix } from 'node:path'
 import type { MountSettings } from 'dockerode'
 import { isWithin } from '../../../crds/backup/state-directories.ts'
 import { hasDockerAnnotation } from '../../../crds/kubernetes/docker-annotations.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { readTmpfsOptions } from '../../../crds/kubernetes/docker-mounts.ts'
+import { keyedLimiter } from '../../../lib/async/limiter.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { abbreviateList } from '../../../lib/util/text.ts'
+import { findComposeService, successionKey, UNMOUNTED_IMAGE_VOLUME } from '../../../lib/workloads/container-files.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { EngineUnavailableError } from '../engine.ts'
-import { isEphemeral, type PodVolume } from '../plan.ts'
+import { copyIntoShared, copyTree, discardTree } from '../files/trees.ts'
+import { describeUnmounted, isTemporaryPath } from '../files/unmounted.ts'
+import { isEphemeral, isInMemory, isPersistent, type PodVolume } from '../plan.ts'
 import { ContainerError } from '../start-failure.ts'
-import { fillIfEmpty } from './fill.ts'
-import { copyForPod, type FillRequest } from './fill-from-image.ts'
+import { fillIfEmpty, isEmptyDirectory } from './fill.ts'
+import { copyForPod, type FillRequest, fillFromImage } from './fill-from-image.ts'
+import { pathOf } from './handles.ts'
+import { memoryPath } from './in-memory.ts'
 import type { VolumeMount } from './mounts.ts'
-import { SubPathEscapeError, stageSubPath } from './sub-path.ts'
+import { podDirectory } from './pod-directories.ts'
+import { openSubPath, SubPathEscapeError, shimOf, stageSubPath } from './sub-path.ts'
 import type { VolumeHost } from './types/volume-type.ts'
+
+/** The contents of a `VOLUME` path, from an earlier container. */
+export interface KeptDirectory {
+  readonly path: string
+  readonly directory: string
+  /** A copy into a volume was interrupted. */
+  readonly wasMoving: boolean
+  /** Whether the last container used it, and it has more than the image's files. */
+  hasData(): Promise<boolean>
+  beginMove(): Promise<void>
+  /** An unused directory expires. Until then, a rollback finds it as it was. */
+  setUsed(isUsed: boolean): Promise<void>
+}
+
+export type KeptVolumes = readonly KeptDirectory[]
 
 export interface ImageVolumesRequest extends FillRequest {
   readonly imageVolumes: readonly string[]
+  readonly kept: KeptVolumes
+  readonly isFirstRun: boolean
   readonly sandboxPid: number
 }
 
-export interface ImageVolumes {
-  readonly mounts: readonly MountSettings[]
-  /** Names the paths that stay temporary, although the user probably expects them to persist. */
-  readonly warning: string | undefined
-}
-
-const MAX_PATHS = 10
-
-/** Call it after `fillFromImage`, because it creates directories in the claims. Rejects with a ContainerError. */
-export async function mountImageVolumes(request: ImageVolumesRequest, host: VolumeHost): Promise<ImageVolumes> {
-  const { pod, container, imageVolumes } = request
-  const innermostFirst = request.mounts.toSorted((a, b) => b.settings.Target.length - a.settings.Target.length)
-  // Sorted, so that a directory is filled before another is created in it.
-  const paths = [...new Set(imageVolumes.map((path) => posix.resolve('/', path)))].sort()
-  const mounts: MountSettings[] = []
-  const lostPaths: string[] = []
-  for (const [index, path] of paths.entries()) {
-    const outer = innermostFirst.find(({ settings }) => isWithin(path, settings.Target))
-    if (outer?.settings.Target === path) continue
-    const { persistentVolumeClaim, hostPath, nfs } = findWritableVolume(pod, outer) ?? {}
-    const mount = outer && persistentVolumeClaim && (await mountInClaim({ path, index, outer }, request, host))
-    const isInPersistentVolume = Boolean(persistentVolumeClaim ?? hostPath ?? nfs)
-    if (mount) mounts.push(mount)
-    else if (isInPersistentVolume || hasDockerAnnotation(pod)) lostPaths.push(path)
-  }
-  const shouldWarn = lostPaths.length > 0 && !isEphemeral(pod, container)
-  return { mounts, warning: shouldWarn ? describeLoss(container.name, lostPaths) : undefined }
-}
-
-function findWritableVolume({ spec }: Readonly<Pod>, mount: VolumeMount | undefined): PodVolume | undefined {
-  if (mount === undefined || mount.settings.ReadOnly) return undefined
-  return spec.volumes?.find(({ name }) => name === mount.volumeName)
-}
-
-interface NestedVolume {
+/** A directory of one of the pod's volumes. */
+interface Place {
+  /** In the container. */
   readonly path: string
-  /** Unique within the container. */
-  readonly index: number
   readonly outer: VolumeMount
+  /** The outer mount's path in Docker's mount namespace. */
+  readonly source: string
+  /** Relative to the outer mount. */
+  readonly subPath: string
 }
 
-/**
- * The application needs the files and the owner that Docker would give the directory. Resolves with undefined for a
- * user's own volume, which the agent does not fill, and for a symlink that leaves the outer mount.
- */
-async function mountInClaim(
-  { path, index, outer }: NestedVolume,
-  request: ImageVolumesRequest,
-  host: VolumeHost,
-): Promise<MountSettings | undefined> {
-  const { pod, container, sandboxPid } = request
-  const { root, settings, volumeName } = outer
-  if (root === undefined || root.origin === 'external') return undefined
-  const subPath = posix.relative(settings.Target, path)
-  const target = { root: root.path, subPath: posix.join(outer.subPath, subPath) }
-  const name = `${container.name}.image.${index}`
-  try {
-    // Resolved from the outer mount, so that a symlink cannot expose more of the claim than its subPath does.
-    const source = await stageSubPath({ uid: uidOf(pod), name, volume: settings.Source, subPath, sandboxPid })
-    await fillIfEmpty(target, (destination) => copyForPod(request, path, destination, host))
-    return { ...settings, Source: source, Target: path }
-  } catch (error) {
+/** By directory, because pods may share one. */
+const serializeCopies = keyedLimiter()
+
+/** Fills the volumes, and resolves with the further mounts that the container needs. Rejects with a ContainerError. */
+export async function mountImageVolumes(request: ImageVolumesRequest, host: VolumeHost): Promise<MountSettings[]> {
+  const { kept, isFirstRun } = request
+  const isMountPoint = (path: string): boolean => request.mounts.some(({ settings }) => settings.Target === path)
+  // Only an empty directory is filled: the data has precedence over the image, and an outer directory over an inner.
+  for (const directory of kept.filter(({ path }) => isMountPoint(path))) await handOver(directory, request, host)
+  if (isFirstRun) await fillFromImage(request, host)
+  const declared = new Set(request.imageVolumes.map((path) => posix.resolve('/', path)))
+  const mounts: MountSettings[] = []
+  const unmounted: string[] = []
+  for (const [index, path] of [...declared].sort().entries()) {
+    if (isMountPoint(path)) continue
+    const directory = kept.find((each) => each.path === path)
+    const place = await findPlace(path, request, host)
+    const mount = place && (await mountInVolume(place, index, directory, request, host).catch(failAt(place)))
+    await directory?.setUsed(!mount)
+    if (mount) mounts.push(mount)
+    else if (directory) mounts.push({ Type: 'bind', Source: directory.directory, Target: path })
+    if (!mount && !isTemporaryPath(path)) unmounted.push(path)
+  }
+  for (const directory of kept.filter(({ path }) => !declared.has(path) && !isMountPoint(path)))
+    await handOver(directory, request, host)
+  if (isFirstRun) warnOfUnmounted(unmounted, request)
+  return mounts
+}
+
+/** Undefined unless the path is in a writable volume that lasts at least as long as a kept directory would. */
+async function findPlace(path: string, request: ImageVolumesRequest, host: VolumeHost): Promise<Place | undefined> {
+  const { pod, mounts } = request
+  const innermostFirst = mounts.toSorted((a, b) => b.settings.Target.length - a.settings.Target.length)
+  const outer = innermostFirst.find(({ settings }) => isWithin(path, settings.Target))
+  const volume = pod.spec.volumes?.find(({ name }) => name === outer?.volumeName)
+  if (outer === undefined || volume === undefined || outer.settings.ReadOnly) return undefined
+  if (!isPersistent(volume) && !lastsWithPod(volume, outer, request)) return undefined
+  const isDockerVolume = outer.root === undefined && isInMemory(volume)
+  const source = isDockerVolume ? await memoryPath(host.engine, pod, volume) : outer.settings.Source
+  return { path, outer, source, subPath: posix.relative(outer.settings.Target, path) }
+}
+
+/** The files of a Compose service outlast its pod, and Docker's own tmpfs is emptied at each start. */
+function lastsWithPod({ emptyDir }: PodVolume, { settings }: VolumeMount, { pod }: ImageVolumesRequest): boolean {
+  return Boolean(emptyDir) && findComposeService(pod) === undefined && !readTmpfsOptions(pod).has(settings.Target)
+}
+
+/** A symlink that leaves the outer mount makes the place unusable. */
+function failAt({ path, outer }: Place): (error: unknown) => undefined {
+  return (error) => {
     if (error instanceof SubPathEscapeError) return undefined
     if (error instanceof EngineUnavailableError) throw error
-    const message = `cannot store the image's VOLUME ${path} in volume "${volumeName}": ${errorMessage(error)}`
+    const message = `cannot store the image's VOLUME ${path} in volume "${outer.volumeName}": ${errorMessage(error)}`
     throw new ContainerError('FailedMount', message)
   }
 }
 
-function describeLoss(containerName: string, paths: readonly string[]): string {
-  return (
-    `the image of container "${containerName}" declares VOLUME ${abbreviateList(paths, MAX_PATHS)}. ` +
-    'Files there are lost whenever the container restarts; to keep them, mount a volume at exactly that path'
-  )
+/** Resolves with undefined if the volume has other files there, which would hide the container's data. */
+async function mountInVolume(
+  place: Place,
+  index: number,
+  kept: KeptDirectory | undefined,
+  request: ImageVolumesRequest,
+  host: VolumeHost,
+): Promise<MountSettings | undefined> {
+  const { pod, container, sandboxPid } = request
+  const { path, outer, source, subPath } = place
+  const name = `${container.name}.image.${index}`
+  // Resolved from the outer mount, so that a symlink cannot expose more of the volume than its subPath does.
+  const staged = await stageSubPath({ uid: uidOf(pod), name, volume: source, subPath, sandboxPid })
+  if (!(kept && (await kept.hasData()))) await copyImageFiles(place, name, request, host)
+  else if (!(await copyData(kept, place, request))) return undefined
+  const { BindOptions } = outer.settings
+  return { Type: 'bind', Source: staged, Target: path, ...(BindOptions && { BindOptions }) }
+}
+
+/** For a path that the user has mounted, or that the image no longer declares. */
+async function handOver(kept: KeptDirectory, request: ImageVolumesRequest, host: VolumeHost): Promise<void> {
+  if (await kept.hasData()) {
+    const place = await findPlace(kept.path, request, host)
+    const isCopied = place && (await copyData(kept, place, request).catch(failAt(place)))
+    const message =
+      `container "${request.container.name}" no longer uses the data of the image's VOLUME ${kept.path}, because no ` +
+      `empty volume is mounted there; it stays in ${kept.directory} for seven days`
+    if (!isCopied) warn(request, 'ImageVolumeReplaced', message)
+  }
+  await kept.setUsed(false)
+}
+
+/** Resolves with false unless the place is empty. */
+function copyData(kept: KeptDirectory, place: Place, request: ImageVolumesRequest): Promise<boolean> {
+  return withDirectory(place, request, async (target) => {
+    if (!kept.wasMoving && !(await isEmptyDirectory(pathOf(target)))) return false
+    await kept.beginMove()
+    const fillTarget = findFillTarget(place)
+    const copy = (destination: string) => copyTree(kept.directory, destination).then(() => true)
+    await (fillTarget ? fillIfEmpty(fillTarget, copy) : copyIntoShared(kept.directory, target))
+    return true
+  })
+}
+
+/** The application needs the files and the owner that Docker would give an empty directory. */
+async function copyImageFiles(place: Place, name: string, request: ImageVolumesRequest, host: VolumeHost) {
+  const copy = (destination: string) => copyForPod(request, place.path, destination, host)
+  const fillTarget = findFillTarget(place)
+  if (fillTarget) return fillIfEmpty(fillTarget, copy)
+  // It exists while the place may have only a part of it.
+  const complete = join(podDirectory(host.dataDir, uidOf(request.pod)), 'image-files', name)
+  await withDirectory(place, request, async (target) => {
+    if (!existsSync(complete)) {
+      if (!(await isEmptyDirectory(pathOf(target)))) return
+      const draft = `${complete}.draft`
+      await mkdir(dirname(draft), { recursive: true })
+      await discardTree(draft)
+      if (!(await copy(draft))) return
+      await rename(draft, complete)
+    }
+    await copyIntoShared(complete, target)
+    await discardTree(complete)
+  })
+}
+
+/** Undefined for a volume beside which the agent cannot prepare a copy. */
+function findFillTarget({ outer: { root, subPath: outerPath }, subPath }: Place) {
+  if (root?.origin !== 'provisioned' && root?.origin !== 'transferred') return undefined
+  return { root: root.path, subPath: [outerPath, subPath].filter(Boolean).join('/') }
+}
+
+function withDirectory<T>(
+  { outer, source, subPath }: Place,
+  { sandboxPid }: ImageVolumesRequest,
+  use: (directory: FileHandle) => Promise<T>,
+): Promise<T> {
+  return serializeCopies(join(outer.root?.path ?? source, outer.subPath, subPath), async () => {
+    const directory = await openSubPath(source, subPath, `/proc/${await shimOf(sandboxPid)}/root`)
+    return use(directory).finally(() => directory.close())
+  })
+}
+
+/** Before the first write. Kubernetes manifests often leave a path unmounted that they never write to. */
+function warnOfUnmounted(paths: readonly string[], request: ImageVolumesRequest): void {
+  const { pod, container } = request
+  const isLasting = successionKey(pod) !== undefined && !isEphemeral(pod, container)
+  if (paths.length > 0 && isLasting && hasDockerAnnotation(pod))
+    warn(request, UNMOUNTED_IMAGE_VOLUME, describeUnmounted(pod, container.name, paths, 'mounts no volume at'))
+}
+
+function warn({ pod, events }: ImageVolumesRequest, reason: string, message: string): void {
+  events.record({ apiVersion: 'v1', kind: 'Pod', metadata: pod.metadata }, { type: 'Warning', reason, message })
 }

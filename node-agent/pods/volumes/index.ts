@@ -4,6 +4,7 @@
  */
 import { rm } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
+import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
@@ -12,8 +13,8 @@ import type { Engine } from '../engine.ts'
 import { ContainerError } from '../start-failure.ts'
 import type { ClaimedVolumes } from './claimed.ts'
 import type { FileSources } from './files.ts'
-import { cleanUpFills, type FillRequest, fillFromImage } from './fill-from-image.ts'
-import { type ImageVolumes, type ImageVolumesRequest, mountImageVolumes } from './image-volumes.ts'
+import { cleanUpFills } from './fill-from-image.ts'
+import { type ImageVolumesRequest, mountImageVolumes } from './image-volumes.ts'
 import { type MountsRequest, prepareMounts, type VolumeMount } from './mounts.ts'
 import { podDirectory, repairPodDirectory } from './pod-directories.ts'
 import { unstageSubPaths } from './sub-path.ts'
@@ -24,10 +25,8 @@ export interface Volumes {
   sync(pods: readonly Readonly<Pod>[]): void
   /** Prepares the container's mounts. Rejects with a ContainerError if a volume cannot be mounted. */
   mounts(request: MountsRequest): Promise<VolumeMount[]>
-  /** Fills the empty volumes that the pod asks for. Rejects with a ContainerError. */
-  fill(request: FillRequest): Promise<void>
-  /** Prepares the further mounts that the image's `VOLUME` paths need. Rejects with a ContainerError. */
-  mountImageVolumes(request: ImageVolumesRequest): Promise<ImageVolumes>
+  /** Fills empty volumes, and prepares the mounts of the image's `VOLUME` paths. Rejects with a ContainerError. */
+  mountImageVolumes(request: ImageVolumesRequest): Promise<MountSettings[]>
   /** Updates the files of the volumes that have been set up. */
   refresh(sources: FileSources): Promise<void>
   /** Removes everything that is left of a pod's volumes, except persistent data. */
@@ -66,7 +65,6 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
         throw new ContainerError(error.reason, error.message, () => error.hasChanged?.() === true || isRelabeled(pod))
       }
     },
-    fill: (request) => serialize(uidOf(request.pod), () => fillFromImage(request, host)),
     mountImageVolumes: (request) => serialize(uidOf(request.pod), () => mountImageVolumes(request, host)),
     refresh: (sources) =>
       serialize(uidOf(sources.downwardApi.pod), async () => {

@@ -17,6 +17,7 @@ import {
 } from '../../../crds/kubernetes/docker-annotations.ts'
 import { PersistentVolume, PersistentVolumeClaim, Pod, Secret, type Service } from '../../../crds/kubernetes/index.ts'
 import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER, DIRECTORY_STATE } from '../../../crds/machine/volume-directories.ts'
+import { findUnmountedData } from '../../../lib/workloads/container-files.ts'
 import { createDnsManager } from '../../../node-agent/dns/index.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { log } from '../../support/log.ts'
@@ -169,7 +170,7 @@ test('a shared claim is filled as a Docker volume is, while another pod already 
   assert.is(await exec(firstId, 'stat -c %a /tmp'), '1777')
   await engine.remove(reference.id)
   assert.equal(await engine.docker.listContainers({ all: true, filters: { name: ['flotilla_fill'] } }), [])
-  assert.match(await findEvent('second', 'UnmountedImageVolume'), /declares VOLUME \/cache\. /)
+  assert.match(await findEvent('second', 'UnmountedImageVolume'), /no volume at its image's VOLUME \/cache, /)
 })
 
 test("an image's VOLUME inside a claim survives a restart, and one that cannot be kept is reported", async () => {
@@ -194,7 +195,9 @@ test("an image's VOLUME inside a claim survives a restart, and one that cannot b
   assert.not.match((await machine.events('nested')).join(), /UnmountedImageVolume|FailedMount/)
   await machine.waitForPod('sub-paths', isReady)
   assert.is(await exec(await containerId('sub-paths', 'full'), 'busybox ls /var/data'), 'orders')
-  assert.match(await findEvent('sub-paths', 'UnmountedImageVolume'), '"linked" declares VOLUME /var/data.')
+  await exec(await containerId('sub-paths', 'linked'), 'echo row > /var/data/new')
+  const { status } = await machine.waitForPod('sub-paths', findUnmountedData)
+  assert.match(JSON.stringify(status?.conditions), /linked.{2} has data in its image's VOLUME \/var\/data,/)
 })
 
 test("the image's health check runs as the annotated user, and decides readiness without waiting for its interval", async () => {

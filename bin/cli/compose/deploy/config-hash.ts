@@ -3,17 +3,15 @@
 import { createHash } from 'node:crypto'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
-import { CONFIG_HASH } from '../../../../crds/kubernetes/compose-labels.ts'
+import { CONFIG_HASH, RECREATION } from '../../../../crds/kubernetes/compose-labels.ts'
 import { canonicalJson } from '../../../../lib/encoding/json.ts'
 import { filterKeys, specOf } from '../../../../lib/history/content.ts'
 import type { MappedService } from '../mapping/result.ts'
 import { podTemplate } from './state.ts'
 
-export { CONFIG_HASH }
+export { CONFIG_HASH, RECREATION }
 
 const HASH_LENGTH = 16
-/** On a pod template: how often `--force-recreate` has replaced its pods. The hash does not cover it. */
-export const RECREATION = 'flotilla.dev/compose-recreation'
 
 /**
  * The hash also covers the dependencies with `restart: true`. Their update thus rolls the service out, even if the

@@ -8,6 +8,7 @@ import { sameJson } from '../../../../lib/encoding/same-json.ts'
 import { describeWorkloadChange } from '../../../../lib/history/workload-changes.ts'
 import { fieldEquals } from '../../../../lib/http/query.ts'
 import { HTTPS_REDIRECT } from '../../../../lib/ingress/annotations.ts'
+import { UNMOUNTED_IMAGE_VOLUME } from '../../../../lib/workloads/container-files.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Session } from '../../client/session.ts'
 import { isDryRun } from '../../objects/apply.ts'
@@ -77,9 +78,9 @@ export async function reportResult(
 
 /** Only the agent knows which directories an image declares as volumes. */
 async function readImageVolumeWarnings({ api, signal }: Session, { state }: ProjectPlan): Promise<string[]> {
-  const fieldSelector = fieldEquals('reason', 'UnmountedImageVolume')
+  const fieldSelector = fieldEquals('reason', UNMOUNTED_IMAGE_VOLUME)
   const { items } = await listObjects(api, EVENTS, { namespace: state.namespace, fieldSelector, signal })
-  return items.map((event) => printable(String(event.message)))
+  return [...new Set(items.map((event) => printable(String(event.message))))]
 }
 
 function describeRoutes({ name, resources }: ServicePlan): string[] {

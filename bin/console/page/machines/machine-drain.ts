@@ -36,7 +36,7 @@ export function drainOf(machine: Machine, units: readonly Unit[], pods: readonly
           ? []
           : units.map(({ metadata }) => ({ name: metadata.name, reason: blockedReason })),
       ),
-      ...own.unmanaged.map((pod) => ({ name: pod, reason: 'no controller would recreate it' })),
+      ...own.staying,
     ],
   }
 }

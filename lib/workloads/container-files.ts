@@ -1,0 +1,32 @@
+/** How the agent and the control plane refer to the files that containers keep outside their pods' volumes. Pure. */
+import { isServiceObject, SERVICE_LABEL } from '../../crds/kubernetes/compose-labels.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { PodCondition } from '../../crds/kubernetes/pod/status.ts'
+import { ownerChain } from './owner-chain.ts'
+
+/** A pod condition, and the reason of its problem: a container has written to a `VOLUME` that is in no volume. */
+export const UNMOUNTED_IMAGE_VOLUME = 'UnmountedImageVolume'
+
+export function findUnmountedData({ status }: Readonly<Pod>): PodCondition | undefined {
+  return status?.conditions?.find(({ type, status }) => type === UNMOUNTED_IMAGE_VOLUME && status === 'True')
+}
+
+/** The Compose service that the pod runs. Undefined for `compose run`. */
+export function findComposeService(pod: Readonly<Pod>): string | undefined {
+  return isServiceObject(pod) ? pod.metadata.labels?.[SERVICE_LABEL] : undefined
+}
+
+/**
+ * `NAMESPACE/KIND/NAME`, shared by the pods that succeed each other, as a Machine's `status.containerFiles` lists it.
+ * Undefined for the pod of a Job, which has no successor.
+ */
+export function successionKey(pod: Readonly<Pod>): string | undefined {
+  const { namespace = '', name } = pod.metadata
+  const service = findComposeService(pod)
+  if (service !== undefined) return `${namespace}/Service/${service}`
+  const owners = ownerChain(pod)
+  if (owners.some(({ kind }) => kind === 'Job')) return undefined
+  const top = owners.at(-1)
+  if (top === undefined || top.kind === 'StatefulSet') return `${namespace}/Pod/${name}`
+  return `${namespace}/${top.kind}/${top.name}`
+}

@@ -1,0 +1,150 @@
+/**
+ * Takes the files out of a container that has exited, and gives them to the next one. Docker creates the anonymous
+ * volumes of a first container; later ones mount the kept directories. Each function can be repeated after a crash, and
+ * must run under the store's lock.
+ */
+import { randomUUID } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { mkdir, rename } from 'node:fs/promises'
+import { CONFIG_HASH, RECREATION } from '../../../crds/kubernetes/compose-labels.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { workloadName } from '../../../lib/compose/names.ts'
+import { listIfExists } from '../../../lib/os/files.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { findComposeService, successionKey } from '../../../lib/workloads/container-files.ts'
+import { uidOf } from '../../bound-objects.ts'
+import { call, type Engine, type EngineContainer, EngineUnavailableError, LABEL } from '../engine.ts'
+import { attemptOf } from '../observed-pod.ts'
+import { eraseContainerFiles } from './erase.ts'
+import { findWritableLayer, readStorage } from './layers.ts'
+import { type FilesRecord, type FilesStore, layerDirectory, volumeDirectory } from './store.ts'
+import { discardTree, moveTree } from './trees.ts'
+
+export interface HandoverHost {
+  readonly engine: Engine
+  readonly store: FilesStore
+  readonly findPod: (uid: string) => Readonly<Pod> | undefined
+  readonly warn: (record: FilesRecord, reason: string, message: string) => void
+}
+
+type Holder = NonNullable<FilesRecord['holder']>
+
+export function findServiceName(pod: Readonly<Pod>): string | undefined {
+  const service = findComposeService(pod)
+  if (service === undefined) return undefined
+  // The service's container has the name of its Service. The label differs if the name is too long for one.
+  const names = pod.spec.containers.map(({ name }) => name)
+  return names.find((name) => name === workloadName(service)) ?? names[0]
+}
+
+/** Compose keeps the layer until it recreates the container. Undefined for other containers. */
+function layerKeyOf(pod: Readonly<Pod> | undefined, { labels, imageId }: EngineContainer): string | undefined {
+  if (pod === undefined || findServiceName(pod) !== labels[LABEL.container]) return undefined
+  const { annotations = {} } = pod.metadata
+  return [annotations[CONFIG_HASH], annotations[RECREATION], imageId].join('/')
+}
+
+export function hasFilesToKeep(pod: Readonly<Pod> | undefined, run: EngineContainer): boolean {
+  return run.anonymousVolumes !== undefined || layerKeyOf(pod, run) !== undefined
+}
+
+export function describePod(pod: Readonly<Pod>): Pick<FilesRecord, 'podUid' | 'podName' | 'podCreatedAt'> {
+  const { name, creationTimestamp } = pod.metadata
+  return { podUid: uidOf(pod), podName: name, podCreatedAt: creationTimestamp ?? undefined }
+}
+
+/** `pod` is undefined if the API no longer has it. */
+export async function createRecord(
+  pod: Readonly<Pod> | undefined,
+  { labels }: EngineContainer,
+  engine: Engine,
+): Promise<FilesRecord> {
+  return {
+    id: randomUUID(),
+    dockerRoot: (await readStorage(engine)).DockerRootDir,
+    namespace: labels[LABEL.namespace] ?? '',
+    container: labels[LABEL.container] ?? '',
+    podUid: labels[LABEL.uid] ?? '',
+    podName: labels[LABEL.name] ?? '',
+    ...(pod && { ...describePod(pod), key: successionKey(pod), serviceName: findServiceName(pod) }),
+    earlierPodUids: [],
+    attempt: -1,
+    volumes: [],
+  }
+}
+
+export function holderOf({ id, anonymousVolumes = [], startedAt }: EngineContainer): Holder {
+  return { id, volumes: anonymousVolumes.map((volume) => ({ ...volume, startedAt })) }
+}
+
+/** Makes `run` the holder. It gets the kept layer, unless it has started, or belongs to another configuration. */
+export async function give(before: FilesRecord, run: EngineContainer, host: HandoverHost): Promise<FilesRecord> {
+  const { engine, store, findPod } = host
+  const free = before.holder?.id === run.id ? before : await collect(before, host)
+  const layerKey = layerKeyOf(findPod(free.podUid), run)
+  const layer = layerDirectory(free)
+  if (layerKey !== free.layerKey || run.startedAt !== undefined) await discardTree(layer)
+  const record = await store.save({ ...free, layerKey, attempt: attemptOf(run), holder: holderOf(run) })
+  if (!existsSync(layer)) return record
+  const upper = await findWritableLayer(engine, run.id)
+  await eraseContainerFiles(upper)
+  await moveTree(layer, upper)
+  return record
+}
+
+/** The holder must not be running. If Docker has lost it, its volumes are still collected. */
+export async function collect(before: FilesRecord, host: HandoverHost): Promise<FilesRecord> {
+  const { engine, store } = host
+  // The user may have moved Docker's data directory.
+  const record = { ...before, dockerRoot: (await readStorage(engine)).DockerRootDir }
+  if (record.holder === undefined) return record.dockerRoot === before.dockerRoot ? before : store.save(record)
+  const run = await engine.inspect(record.holder.id).catch(ignoreUnlessUnavailable)
+  const { volumes: anonymous } = run ? holderOf(run) : record.holder
+  for (const { path, source, name } of anonymous) {
+    await collectVolume(source, volumeDirectory(record, path))
+    if (run === undefined) await call(() => engine.docker.getVolume(name).remove()).catch(ignoreUnlessUnavailable)
+  }
+  if (run) await collectLayer(record, run, host)
+  const collected = anonymous
+    .map(({ path, createdAt, startedAt }) => ({ path, createdAt, startedAt }))
+    .filter(({ path }) => existsSync(volumeDirectory(record, path)))
+  const others = record.volumes.filter(({ path }) => !collected.some((volume) => volume.path === path))
+  return store.save({ ...record, holder: undefined, volumes: [...others, ...collected] })
+}
+
+/** Leaves an empty directory, which Docker removes with the container. */
+async function collectVolume(source: string, destination: string): Promise<void> {
+  if (!existsSync(source)) return
+  if (existsSync(destination)) {
+    if ((await listIfExists(source)).length === 0) return
+    // An older agent has run the pod in the meantime, without the kept directory.
+    await rename(destination, `${destination}.replaced-${Date.now()}`)
+  }
+  await moveTree(source, destination)
+  await mkdir(source)
+}
+
+/** A layer that cannot be kept must not keep the service from starting. */
+async function collectLayer(record: FilesRecord, run: EngineContainer, host: HandoverHost): Promise<void> {
+  const layer = layerDirectory(record)
+  if (record.layerKey === undefined || existsSync(layer) || wasEvictedForDisk(host.findPod(record.podUid))) return
+  try {
+    const upper = await findWritableLayer(host.engine, run.id)
+    await moveTree(upper, layer)
+    await mkdir(upper)
+  } catch (error) {
+    if (error instanceof EngineUnavailableError) throw error
+    const message = `cannot keep the files of container "${record.container}" outside its volumes: ${errorMessage(error)}`
+    host.warn(record, 'ContainerFilesNotKept', message)
+  }
+}
+
+/** The purpose of such an eviction is to free the layer. */
+function wasEvictedForDisk(pod: Readonly<Pod> | undefined): boolean {
+  return pod?.status?.reason === 'Evicted' && !pod.status.message?.includes('resource: memory')
+}
+
+function ignoreUnlessUnavailable(error: unknown): undefined {
+  if (error instanceof EngineUnavailableError) throw error
+  return undefined
+}

@@ -1,0 +1,194 @@
+/**
+ * Keeps the files that containers write outside their pods' volumes: the image's `VOLUME` paths of every pod, and the
+ * writable layer of a Compose service.
+ */
+import type { Logger } from 'pino'
+import { Machine } from '../../../crds/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
+import { DONE, type Result } from '../../../lib/controller/controller.ts'
+import type { EventRecorder } from '../../../lib/controller/events.ts'
+import { runLoop } from '../../../lib/controller/loop.ts'
+import { uidOf } from '../../bound-objects.ts'
+import { createWarnOnce } from '../../warn-once.ts'
+import type { Engine, EngineContainer } from '../engine.ts'
+import type { PodManager } from '../known-pods.ts'
+import { hasStarted, type ObservedPod } from '../observed-pod.ts'
+import type { PodContainer } from '../plan.ts'
+import type { KeptVolumes } from '../volumes/image-volumes.ts'
+import { expireFiles, hasData, isDiskLow } from './expiry.ts'
+import { collect } from './handover.ts'
+import { attach, prepare, track } from './runs.ts'
+import { type FilesRecord, type FilesStore, openFilesStore } from './store.ts'
+import type { SuccessionHost } from './succession.ts'
+import { findUnmountedDataMessage } from './unmounted.ts'
+
+export interface FilesOptions {
+  readonly client: ApiClient
+  readonly machineName: string
+  readonly dataDir: string
+  readonly pods: Pick<PodManager, 'list' | 'hasSynced' | 'checkpointedUids'>
+  readonly events: Pick<EventRecorder, 'record'>
+  /** Called when the unmounted data of a pod changes. */
+  readonly onChange: () => void
+  /** Reports the Machine's `status.containerFiles`. */
+  readonly onContainerFiles?: ((keys: readonly string[]) => void) | undefined
+  readonly log: Logger
+}
+
+export interface ContainerFiles {
+  /** Finds unmounted data and erases expired files, until `signal` aborts. Needs no Docker. */
+  run(signal: AbortSignal): Promise<void>
+  connect(engine: Engine, signal: AbortSignal): FileKeeper
+}
+
+export interface FileKeeper {
+  /** Call it with every listing of the containers. */
+  sync(observed: ReadonlyMap<string, ObservedPod>): void
+  /** Call it before a container is created. Collects the files of its previous run, or of its predecessor. */
+  prepare(pod: Readonly<Pod>, container: PodContainer, attempt: number): Promise<KeptVolumes>
+  /** Call it between the container's creation and its start. */
+  attach(pod: Readonly<Pod>, id: string, hasImageVolumes: boolean): Promise<void>
+  /** Call it before any container is removed. */
+  detach(id: string): Promise<void>
+  /** Call it once the pod has no containers. */
+  release(uid: string): Promise<void>
+  /** The message of the pod's condition: '' for none, and undefined until the pod has been examined. */
+  unmountedData(uid: string): string | undefined
+}
+
+interface State {
+  readonly store: FilesStore
+  observed: ReadonlyMap<string, ObservedPod>
+  messages: ReadonlyMap<string, string>
+}
+
+const SCAN_MS = 5_000
+/** Searching large volumes that have only the image's files takes at most this share of the time. */
+const SCAN_DUTY_CYCLE = 0.02
+const EXPIRY_MS = 30_000
+
+export async function openContainerFiles(options: FilesOptions): Promise<ContainerFiles> {
+  const { dataDir, onContainerFiles, log } = options
+  const report = (): void => onContainerFiles?.(listKeys(store))
+  const store = await openFilesStore(dataDir, log, report)
+  report()
+  const state: State = { store, observed: new Map(), messages: new Map() }
+  const repeat = (sync: () => Promise<Result>, message: string, signal: AbortSignal): Promise<void> => {
+    const warn = createWarnOnce(log)
+    const retry = { delayMs: EXPIRY_MS, onError: (error: unknown) => warn(message, error) }
+    return runLoop({ sync, resyncMs: EXPIRY_MS, initialDelayMs: SCAN_MS, retry, isLongRunning: true }, signal)
+  }
+  return {
+    run: async (signal) => {
+      await Promise.all([
+        repeat(() => scan(state, options), "failed to search the images' volumes for data", signal),
+        repeat(() => expire(state, options, signal), "failed to expire containers' files", signal),
+      ])
+    },
+    connect: (engine, signal) => createKeeper(state, options, engine, signal),
+  }
+}
+
+function listKeys(store: FilesStore): string[] {
+  const wanted = store.list().filter(({ retiredAtMs }) => retiredAtMs === undefined)
+  return [...new Set(wanted.flatMap(({ key }) => key ?? []))].sort()
+}
+
+async function scan(state: State, { pods, onChange }: FilesOptions): Promise<Result> {
+  const startedMs = performance.now()
+  const messages = new Map<string, string>()
+  // Until Docker has answered, a container of an older agent has no record.
+  for (const pod of pods.list().filter((one) => state.observed.has(uidOf(one))))
+    messages.set(uidOf(pod), await findUnmountedDataMessage(pod, state.store))
+  const hasChanged = [...messages].some(([uid, message]) => message !== state.messages.get(uid))
+  state.messages = messages
+  if (hasChanged) onChange()
+  return { requeueAfterMs: Math.max(SCAN_MS, (performance.now() - startedMs) / SCAN_DUTY_CYCLE) }
+}
+
+async function expire(state: State, options: FilesOptions, signal: AbortSignal): Promise<Result> {
+  const { client, pods, events, machineName, log } = options
+  const { store } = state
+  if (!pods.hasSynced()) return DONE
+  // An older agent removes a pod without releasing its files.
+  const present = new Set([...pods.list().map(uidOf), ...pods.checkpointedUids(), ...state.observed.keys()])
+  for (const record of store.list().filter(({ podUid }) => !present.has(podUid)))
+    await store.exclusively(record, async () => {
+      if (store.get(record.id) === record && record.releasedAtMs === undefined) await markReleased(record, store)
+    })
+  const notify = (reason: string, message: string): void => {
+    log.info(message)
+    const machine = { apiVersion: Machine.apiVersion, kind: Machine.kind, metadata: { name: machineName } }
+    events.record(machine, { type: reason === 'ContainerFilesKept' ? 'Normal' : 'Warning', reason, message })
+  }
+  await expireFiles({ store, client, listPods: pods.list, notify, isDiskLow, signal }, Date.now())
+  return DONE
+}
+
+async function markReleased(record: FilesRecord, store: FilesStore): Promise<void> {
+  const nowMs = Date.now()
+  if (record.serviceName === undefined && !(await hasData(record))) return store.remove(record)
+  await store.save({ ...record, releasedAtMs: nowMs, ...(record.key === undefined && { retiredAtMs: nowMs }) })
+}
+
+function createKeeper(state: State, options: FilesOptions, engine: Engine, signal: AbortSignal): FileKeeper {
+  const { client, pods, events, log } = options
+  const { store } = state
+  const warnOnce = createWarnOnce(log)
+  const findPod = (uid: string) => pods.list().find((pod) => uidOf(pod) === uid)
+  const host: SuccessionHost = {
+    engine,
+    store,
+    client,
+    signal,
+    findPod,
+    findObserved: (uid) => state.observed.get(uid),
+    warn: ({ podUid, podName, namespace }, reason, message) => {
+      const pod = { apiVersion: 'v1', kind: 'Pod', metadata: { name: podName, namespace, uid: podUid } }
+      events.record(pod, { type: 'Warning', reason, message })
+    },
+  }
+  /** By container ID, for the runs that were last listed. */
+  let tracking = new Map<string, Promise<void>>()
+  const trackListed = (): void => {
+    const latest = [...state.observed.values()].flatMap(({ containers }) =>
+      [...containers.values()].flatMap((runs) => runs.find(hasStarted) ?? []),
+    )
+    const begin = (run: EngineContainer): Promise<void> =>
+      track(run, host).catch((error: unknown) => {
+        tracking.delete(run.id)
+        warnOnce("failed to record a container's files, will retry", error)
+      })
+    tracking = new Map(latest.map((run) => [run.id, tracking.get(run.id) ?? begin(run)]))
+  }
+  return {
+    sync: (observed) => {
+      state.observed = observed
+      trackListed()
+    },
+    prepare: (pod, container, attempt) => prepare(pod, container, attempt, host),
+    attach: (pod, id, hasImageVolumes) => attach(pod, id, hasImageVolumes, host),
+    detach: async (id) => {
+      const allRuns = [...state.observed.values()].flatMap(({ containers }) => [...containers.values()])
+      const latest = allRuns.find((runs) => runs.some((run) => run.id === id))?.find(hasStarted)
+      if (latest) await track(latest, host)
+      for (const record of store.list().filter(({ holder }) => holder?.id === id))
+        await update(record, store, (current) => current.holder?.id === id && collect(current, host))
+    },
+    release: async (uid) => {
+      const isUsed = ({ podUid, releasedAtMs }: FilesRecord) => podUid === uid && releasedAtMs === undefined
+      const release = async (record: FilesRecord) => markReleased(await collect(record, host), store)
+      for (const record of store.list().filter(isUsed))
+        await update(record, store, (current) => isUsed(current) && release(current))
+    },
+    unmountedData: (uid) => state.messages.get(uid),
+  }
+}
+
+function update(record: FilesRecord, store: FilesStore, change: (current: FilesRecord) => unknown): Promise<unknown> {
+  return store.exclusively(record, async () => {
+    const current = store.get(record.id)
+    return current && change(current)
+  })
+}

@@ -1,0 +1,60 @@
+/** Finds and describes the data that a pod has written to `VOLUME` paths outside its volumes. */
+import { posix } from 'node:path'
+import { isWithin } from '../../../crds/backup/state-directories.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { toObjectName } from '../../../lib/compose/names.ts'
+import { abbreviateList } from '../../../lib/util/text.ts'
+import { findComposeService, successionKey } from '../../../lib/workloads/container-files.ts'
+import { uidOf } from '../../bound-objects.ts'
+import { isSidecar } from '../plan.ts'
+import { type FilesStore, volumeDirectory } from './store.ts'
+import { hasWrittenFiles } from './trees.ts'
+
+/** The Filesystem Hierarchy Standard declares their contents disposable. */
+const TEMPORARY = ['/tmp', '/var/tmp', '/run', '/var/run', '/var/cache']
+const MAX_PATHS = 5
+
+export function isTemporaryPath(path: string): boolean {
+  return TEMPORARY.some((directory) => isWithin(path, directory))
+}
+
+/** The message of the pod's condition, or '' if there is no such data. The files of tasks are not expected to last. */
+export async function findUnmountedDataMessage(pod: Readonly<Pod>, store: FilesStore): Promise<string> {
+  if (successionKey(pod) === undefined) return ''
+  const { initContainers = [], containers } = pod.spec
+  const messages: string[] = []
+  for (const { name } of [...containers, ...initContainers.filter(isSidecar)]) {
+    const record = store.find(uidOf(pod), name)
+    if (record === undefined) continue
+    const mounted = record.volumes.filter(({ unusedSinceMs }) => unusedSinceMs === undefined)
+    const kept = mounted.map((volume) => ({ ...volume, source: volumeDirectory(record, volume.path) }))
+    const paths: string[] = []
+    for (const volume of [...kept, ...(record.holder?.volumes ?? [])])
+      if (!isTemporaryPath(volume.path) && (await hasWrittenFiles(volume.source, volume))) paths.push(volume.path)
+    if (paths.length > 0) messages.push(describeUnmounted(pod, name, paths.sort(), 'has data in'))
+  }
+  return messages.join('. ')
+}
+
+export function describeUnmounted(
+  pod: Readonly<Pod>,
+  container: string,
+  paths: readonly string[],
+  verb: 'has data in' | 'mounts no volume at',
+): string {
+  const service = findComposeService(pod)
+  const lines = paths.map((path) => {
+    const name = toObjectName(`${container}-${posix.basename(path)}`)
+    return service === undefined ? `"{name: ${name}, mountPath: ${path}}"` : `"- ${name}:${path}"`
+  })
+  const [listed, added] = [abbreviateList(paths, MAX_PATHS), abbreviateList(lines, MAX_PATHS)]
+  if (service !== undefined)
+    return (
+      `service ${service} ${verb} its image's VOLUME ${listed}, which is neither backed up nor moved to another ` +
+      `machine; add ${added} to its volumes, and the name to the top-level volumes`
+    )
+  return (
+    `container "${container}" ${verb} its image's VOLUME ${listed}, which is not backed up and lasts only as long ` +
+    `as the pod; add ${added} to its volumeMounts, with a claim, or an emptyDir if the files are disposable`
+  )
+}

@@ -1,0 +1,197 @@
+/** The files that containers write outside their volumes, on a real Docker engine. The tests replace the controllers. */
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { CONFIG_HASH } from '../../crds/kubernetes/compose-labels.ts'
+import { Pod, Service } from '../../crds/kubernetes/index.ts'
+import { serviceLabels } from '../../lib/compose/names.ts'
+import { findUnmountedData } from '../../lib/workloads/container-files.ts'
+import { moveToOwnNetwork } from '../support/lab/own-namespaces.ts'
+import { BUSYBOX, type DockerdOptions } from '../support/pods/dockerd.ts'
+import { isReady, type PodMachine, shell, startPodMachine } from '../support/pods/pod-machine.ts'
+import { suiteOf } from '../support/requirements.ts'
+import { tempDir } from '../support/temp-dir.ts'
+
+const IN_DEFAULT = { namespace: 'default' }
+const IMAGE = 'db:1'
+/** Its `VOLUME` has a file, and belongs to a user. */
+const BUILD = 'mkdir -p /db/data && echo seed > /db/data/seed && chown -R 999 /db/data && echo old > /etc/stock'
+const CRASH = ': > /tmp/crash'
+const RUN = 'trap exit TERM; until rm /tmp/crash 2>/dev/null; do sleep 0.1; done; exit 1'
+const WRITE = 'echo row > /db/data/rows; echo layer > /www/file; rm /etc/stock'
+const READ = 'echo $(cat /db/data/seed /db/data/rows /www/file /etc/stock 2>/dev/null)'
+
+let machine: PodMachine
+
+async function start(name: string, metadata: object = {}, hostPaths: Record<string, string> = {}): Promise<void> {
+  const mounts = Object.entries(hostPaths)
+  const volumeMounts = mounts.map(([mountPath], index) => ({ name: `v${index}`, mountPath }))
+  const volumes = mounts.map(([, path], index) => ({ name: `v${index}`, hostPath: { path } }))
+  const containers = [shell(RUN, { name: name.split('-')[0] ?? '', image: IMAGE, volumeMounts })]
+  const spec = { nodeName: 'm1', automountServiceAccountToken: false, containers, volumes } as Pod['spec']
+  await machine.admin.create(Pod, { metadata: { name, ...metadata }, spec }, IN_DEFAULT)
+  await machine.waitForPod(name, isReady)
+}
+
+async function containerId(name: string): Promise<string> {
+  const { status } = await machine.waitForPod(name, isReady)
+  return status?.containerStatuses?.[0]?.containerID?.replace('docker://', '') ?? ''
+}
+
+async function exec(name: string, script: string): Promise<string> {
+  return (await machine.dockerd.engine.run(await containerId(name), ['sh', '-c', script], 20_000)).output.trim()
+}
+
+function waitForRestart(name: string): Promise<Pod> {
+  return machine.waitForPod(name, (pod) => isReady(pod) && pod.status?.containerStatuses?.[0]?.restartCount === 1)
+}
+
+async function crash(name: string): Promise<void> {
+  await exec(name, CRASH)
+  await waitForRestart(name)
+}
+
+async function remove(name: string): Promise<void> {
+  await machine.admin.delete(Pod, name, IN_DEFAULT)
+  await machine.waitForDeletion(name)
+}
+
+function composeMetadata(service: string, hash = 'first'): object {
+  return { labels: serviceLabels('default', service), annotations: { [CONFIG_HASH]: hash } }
+}
+
+async function createService(name: string): Promise<void> {
+  await machine.admin.create(Service, { metadata: { name }, spec: { clusterIP: 'None' } } as Service, IN_DEFAULT)
+}
+
+/** Leaves the machine as an agent of 0.5.0 does, whose containers have no records. */
+async function forgetRecords(): Promise<void> {
+  await machine.stopAgent()
+  rmSync(join(machine.dataDir, 'agent/objects/ContainerFiles'), { recursive: true })
+  machine.startAgent()
+}
+
+async function listDockerVolumes(): Promise<unknown[]> {
+  return (await machine.dockerd.engine.docker.listVolumes()).Volumes ?? []
+}
+
+async function buildImage(): Promise<void> {
+  const base = await machine.dockerd.engine.docker.createContainer({
+    Image: BUSYBOX,
+    Cmd: ['sh', '-c', BUILD],
+    HostConfig: { NetworkMode: 'none' },
+  })
+  await base.start()
+  await base.wait()
+  await base.commit({ _query: { container: base.id, repo: 'db', tag: '1' }, _body: { Volumes: { '/db/data': {} } } })
+  await base.remove()
+}
+
+async function keepsVolumeOfPod(): Promise<void> {
+  await start('plain')
+  await exec('plain', WRITE)
+  const reported = findUnmountedData(await machine.waitForPod('plain', findUnmountedData))
+  assert.match(reported?.message ?? '', '{name: plain-data, mountPath: /db/data}')
+  await crash('plain')
+  assert.is(await exec('plain', READ), 'seed row old')
+
+  await remove('plain')
+  const directory = tempDir()
+  await start('plain', {}, { '/db/data': directory })
+  assert.is(await exec('plain', `${READ}; stat -c %u /db/data`), 'seed row old\n999')
+  assert.is(readFileSync(join(directory, 'rows'), 'utf8'), 'row\n')
+  await remove('plain')
+  await start('plain')
+  assert.is(await exec('plain', READ), 'seed old')
+  await remove('plain')
+  assert.equal(await listDockerVolumes(), [])
+}
+
+async function keepsWhatComposeKeeps(): Promise<void> {
+  await createService('app')
+  await start('app-1', composeMetadata('app'))
+  await exec('app-1', WRITE)
+  await crash('app-1')
+  assert.is(await exec('app-1', READ), 'seed row layer')
+  await remove('app-1')
+  await machine.stopAgent()
+  machine.startAgent()
+  await start('app-2', composeMetadata('app'))
+  assert.is(await exec('app-2', READ), 'seed row layer')
+
+  // A Deployment creates the next pod while the previous one is stopping.
+  await machine.admin.delete(Pod, 'app-2', IN_DEFAULT)
+  await start('app-3', composeMetadata('app', 'updated'))
+  assert.is(await exec('app-3', READ), 'seed row old')
+
+  await remove('app-3')
+  await machine.admin.delete(Service, 'app', IN_DEFAULT)
+  await createService('app')
+  await start('app-4', composeMetadata('app', 'updated'))
+  assert.is(await exec('app-4', READ), 'seed old')
+  await remove('app-4')
+  assert.equal(await listDockerVolumes(), [])
+}
+
+async function storesInEnclosingVolume(): Promise<void> {
+  const directory = tempDir()
+  await start('nested', {}, { '/db': directory })
+  await exec('nested', WRITE)
+  assert.is(await exec('nested', 'stat -c %u /db/data'), '999')
+  await remove('nested')
+  assert.equal(readdirSync(join(directory, 'data')).sort(), ['rows', 'seed'])
+}
+
+async function hidesNoData(): Promise<void> {
+  const [empty, used] = [tempDir(), tempDir()]
+  mkdirSync(join(used, 'data'))
+  writeFileSync(join(used, 'data/other'), '')
+  await createService('old')
+  await start('old-1', composeMetadata('old'))
+  await exec('old-1', WRITE)
+  const id = await containerId('old-1')
+  await forgetRecords()
+  await machine.waitForPod('old-1', findUnmountedData)
+  assert.is(await containerId('old-1'), id)
+
+  await remove('old-1')
+  await start('old-2', composeMetadata('old'), { '/db': used })
+  assert.is(await exec('old-2', READ), 'seed row layer')
+  assert.equal(readdirSync(join(used, 'data')), ['other'])
+  await remove('old-2')
+  await start('old-3', composeMetadata('old'), { '/db': empty })
+  assert.is(await exec('old-3', READ), 'seed row layer')
+  assert.ok(existsSync(join(empty, 'data/rows')))
+  await remove('old-3')
+}
+
+async function survivesLostContainer(): Promise<void> {
+  await start('lost')
+  await exec('lost', WRITE)
+  const id = await containerId('lost')
+  await machine.stopAgent()
+  await machine.dockerd.engine.remove(id, true)
+  machine.startAgent()
+  await waitForRestart('lost')
+  assert.is(await exec('lost', READ), 'seed row old')
+  assert.equal(await listDockerVolumes(), [])
+  await remove('lost')
+}
+
+export function runContainerFilesSuite(options: DockerdOptions = {}): void {
+  moveToOwnNetwork()
+  const test = suiteOf("containers' files", { needs: ['root', 'docker', 'namespaces', 'iproute2', 'nftables'] })
+  test.before(async () => {
+    machine = await startPodMachine({ network: 'shared', ...options })
+    await buildImage()
+  })
+  test.after(async () => {
+    await machine?.[Symbol.asyncDispose]()
+  })
+  test('a VOLUME survives a crash, is reported, and moves into the volume that is added for it', keepsVolumeOfPod)
+  test('a Compose service keeps its layer until an update, and its VOLUME until it is removed', keepsWhatComposeKeeps)
+  test('a VOLUME is stored in the host path that encloses it', storesInEnclosingVolume)
+  test("an older agent's container keeps running, and an enclosing volume does not hide its data", hidesNoData)
+  test('a VOLUME survives the removal of its container, as by the repair of its image', survivesLostContainer)
+  test.run()
+}
