@@ -481,6 +481,11 @@ spec:
                   type: array
                   items:
                     type: string
+                containerFiles:
+                  description: Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod.
+                  type: array
+                  items:
+                    type: string
                 keyHashes:
                   description: SHA-256 hashes of the public keys that the machine may authenticate with. Removing a hash revokes the key.
                   type: array

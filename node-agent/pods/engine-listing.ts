@@ -120,7 +120,7 @@ export async function inspectContainer(
 }
 
 function listAnonymousVolumes({ Mounts, HostConfig, Created }: Dockerode.ContainerInspectInfo): AnonymousVolume[] {
-  const requested = new Set((HostConfig.Mounts ?? []).map(({ Source }) => Source))
+  const requested = new Set((HostConfig?.Mounts ?? []).map(({ Source }) => Source))
   return (Mounts ?? []).flatMap(({ Name: name, Source: source, Destination }) =>
     name && source && !requested.has(name)
       ? { path: posix.resolve('/', Destination), name, source, createdAt: Created }

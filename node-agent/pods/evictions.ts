@@ -13,6 +13,7 @@ import type { LogArchive } from '../logs/archive.ts'
 import { findDockerDirectories } from './docker-directories.ts'
 import type { Engine } from './engine.ts'
 import { faultDelay } from './fault-delay.ts'
+import type { FileKeeper } from './files/index.ts'
 import type { ImageCleaner } from './image-cleaner.ts'
 import { emptyObservedPod, hasExited, isRunning, type ObservedPod } from './observed-pod.ts'
 import { MONITOR_INTERVAL_MS, type PressureMonitor } from './pressure/monitor.ts'
@@ -41,6 +42,7 @@ interface EvictionOptions {
   readonly dataDir: string
   readonly pressure?: PressureMonitor
   readonly images: Pick<ImageCleaner, 'clean'>
+  readonly files?: Pick<FileKeeper, 'reclaim'>
   readonly logArchive?: Pick<LogArchive, 'prune'>
   readonly loadedImages?: Pick<LoadedImages, 'reclaim'>
   readonly pods: () => readonly Readonly<Pod>[]
@@ -222,7 +224,7 @@ async function diskBytes(pod: Readonly<Pod>, observed: ObservedPod, options: Evi
   }
 }
 
-/** Removes what no running pod needs: exited containers, the volumes of finished pods, and unused images. */
+/** Removes what no running pod needs: exited containers, the volumes of finished pods, and unused images and files. */
 async function reclaimDisk(state: EvictionState, options: EvictionOptions): Promise<void> {
   const { engine, images, releaseVolumes } = options
   const released = new Set<string>()
@@ -242,4 +244,5 @@ async function reclaimDisk(state: EvictionState, options: EvictionOptions): Prom
   state.released = released
   await images.clean(0, 0)
   await options.loadedImages?.reclaim()
+  await options.files?.reclaim()
 }

@@ -56,8 +56,8 @@ export async function round(
   tools.syncContents(listed)
   const observed = observedPods(await listing)
   rounds.observed = observed
-  tools.files.sync(observed)
   const known = new Set(listed.map(uidOf))
+  tools.files.sync(observed, known)
   tools.network.sync(listed, observed, areSynced || copied.every((uid) => known.has(uid)))
   options.onPods?.([...observed.values()])
   let requeueAtMs = Date.now() + pollDelayMs([...observed.values()])

@@ -23,7 +23,7 @@ const GATE_FILES: Readonly<Record<string, readonly string[]>> = {
     'faults/volume-move',
   ],
   workloads: ['faults/workloads/unit-restart'],
-  Compose: ['faults/compose/lifecycle'],
+  Compose: ['faults/compose/lifecycle', 'faults/compose/container-files'],
   images: ['faults/loaded-images'],
   'the pod network': ['faults/wireguard', 'faults/traffic/cut-off-machine'],
   'traffic from outside': ['faults/failover/floating-address'],

@@ -1,12 +1,16 @@
 /** The files that containers write outside their volumes, on a real Docker engine. The tests replace the controllers. */
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { CONFIG_HASH } from '../../crds/kubernetes/compose-labels.ts'
 import { Pod, Service } from '../../crds/kubernetes/index.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { serviceLabels } from '../../lib/compose/names.ts'
 import { findUnmountedData } from '../../lib/workloads/container-files.ts'
+import { expireFiles } from '../../node-agent/pods/files/expiry.ts'
+import { openFilesStore } from '../../node-agent/pods/files/store.ts'
 import { moveToOwnNetwork } from '../support/lab/own-namespaces.ts'
+import { log } from '../support/log.ts'
 import { BUSYBOX, type DockerdOptions } from '../support/pods/dockerd.ts'
 import { isReady, type PodMachine, shell, startPodMachine } from '../support/pods/pod-machine.ts'
 import { suiteOf } from '../support/requirements.ts'
@@ -65,9 +69,10 @@ async function createService(name: string): Promise<void> {
 }
 
 /** Leaves the machine as an agent of 0.5.0 does, whose containers have no records. */
-async function forgetRecords(): Promise<void> {
+async function forgetRecord(podName: string): Promise<void> {
   await machine.stopAgent()
-  rmSync(join(machine.dataDir, 'agent/objects/ContainerFiles'), { recursive: true })
+  const store = await openFilesStore(machine.dataDir, log, () => {})
+  for (const record of store.list()) if (record.podName === podName) await store.remove(record, 'Empty')
   machine.startAgent()
 }
 
@@ -150,7 +155,7 @@ async function hidesNoData(): Promise<void> {
   await start('old-1', composeMetadata('old'))
   await exec('old-1', WRITE)
   const id = await containerId('old-1')
-  await forgetRecords()
+  await forgetRecord('old-1')
   await machine.waitForPod('old-1', findUnmountedData)
   assert.is(await containerId('old-1'), id)
 
@@ -178,6 +183,40 @@ async function survivesLostContainer(): Promise<void> {
   await remove('lost')
 }
 
+async function expiresUnusedFiles(): Promise<void> {
+  await createService('stopped')
+  await start('stopped-1', composeMetadata('stopped'))
+  await exec('stopped-1', WRITE)
+  await remove('stopped-1')
+  await machine.stopAgent()
+  const store = await openFilesStore(machine.dataDir, log, () => {})
+  const listKept = () => new Set(store.list().map(({ container }) => container))
+  const host = {
+    store,
+    client: machine.admin,
+    listPods: () => [],
+    notify: () => {},
+    signal: new AbortController().signal,
+  }
+  const expire = (days: number, isLow = false) =>
+    expireFiles({ ...host, isDiskLow: async () => isLow }, Date.now() + days * 86_400_000)
+  for (const name of ['app', 'old']) await machine.admin.delete(Service, name, IN_DEFAULT).catch(ignoreApiError(404))
+  const before = listKept()
+  for (const days of [1, 7]) await expire(days)
+  assert.equal(listKept(), before)
+  await expire(9)
+  assert.equal([...listKept()], ['stopped'])
+  await expire(400, true)
+  assert.equal([...listKept()], ['stopped'])
+
+  await machine.admin.delete(Service, 'stopped', IN_DEFAULT)
+  await expire(400)
+  await expire(400, true)
+  const { DockerRootDir } = await machine.dockerd.engine.docker.info()
+  assert.equal([store.list(), readdirSync(join(DockerRootDir, 'flotilla-files'))], [[], []])
+  machine.startAgent()
+}
+
 export function runContainerFilesSuite(options: DockerdOptions = {}): void {
   moveToOwnNetwork()
   const test = suiteOf("containers' files", { needs: ['root', 'docker', 'namespaces', 'iproute2', 'nftables'] })
@@ -193,5 +232,6 @@ export function runContainerFilesSuite(options: DockerdOptions = {}): void {
   test('a VOLUME is stored in the host path that encloses it', storesInEnclosingVolume)
   test("an older agent's container keeps running, and an enclosing volume does not hide its data", hidesNoData)
   test('a VOLUME survives the removal of its container, as by the repair of its image', survivesLostContainer)
+  test('unused files go after seven days or on a full disk, but not those of a stopped service', expiresUnusedFiles)
   test.run()
 }

@@ -2,38 +2,32 @@
 import { existsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { UNDO_PERIOD_MS } from '../../../crds/machine/deleted-claims.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { successionKey } from '../../../lib/workloads/container-files.ts'
-import { isActive } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
+import type { ErasureCause } from '../../data-copies/erase.ts'
 import { belongsTo, hasEndpoints, readOwner } from './owners.ts'
-import {
-  type FilesRecord,
-  type FilesStore,
-  filesDirectory,
-  type KeptVolume,
-  layerDirectory,
-  volumeDirectory,
-} from './store.ts'
-import { discardTree, hasWrittenFiles } from './trees.ts'
+import { type FilesRecord, type FilesStore, filesDirectory, volumeDirectory } from './store.ts'
+import { hasWrittenFiles } from './trees.ts'
 
 export interface ExpiryHost {
   readonly store: FilesStore
   readonly client: ApiClient
   readonly listPods: () => readonly Readonly<Pod>[]
   /** Reports to the operator. */
-  readonly notify: (reason: string, message: string) => void
+  readonly notify: (type: 'Normal' | 'Warning', reason: string, message: string) => void
   readonly isDiskLow: (directory: string) => Promise<boolean>
   readonly signal: AbortSignal
 }
 
-export const RETENTION_MS = 7 * 86_400_000
 /** The time in which a replica's successor appears, while the other replicas keep running. */
 const REPLICA_HANDOVER_MS = 60_000
 /** The time to delete a workload, and to create it again with a volume. */
 const WORKLOAD_HANDOVER_MS = 3_600_000
-/** Above the thresholds at which the machine is reported and pods are evicted. */
-const LOW_SPACE = { fraction: 0.15, bytes: 150 * 2 ** 30 }
+/** Above the threshold at which the disk is reported, and below that at which unused images are removed. */
+const LOW_SPACE = { fraction: 0.12, bytes: 120 * 2 ** 30 }
 
 export async function isDiskLow(directory: string): Promise<boolean> {
   const { blocks, bavail, bsize, files, ffree } = await statfs(directory)
@@ -41,8 +35,7 @@ export async function isDiskLow(directory: string): Promise<boolean> {
   return bavail * bsize < minBytes || ffree < LOW_SPACE.fraction * files
 }
 
-export async function hasData(record: FilesRecord): Promise<boolean> {
-  if (existsSync(layerDirectory(record))) return true
+export async function hasVolumeData(record: FilesRecord): Promise<boolean> {
   for (const volume of record.volumes)
     if (await hasWrittenFiles(volumeDirectory(record, volume.path), volume)) return true
   return false
@@ -50,56 +43,84 @@ export async function hasData(record: FilesRecord): Promise<boolean> {
 
 /** One record's failure does not delay the others. Rejects with the first. */
 export async function expireFiles(host: ExpiryHost, nowMs: number): Promise<void> {
-  const oldestFirst = host.store.list().toSorted((a, b) => unusedSince(a) - unusedSince(b))
+  const { store } = host
   const errors: unknown[] = []
-  for (const record of oldestFirst) await expireRecord(record, host, nowMs).catch((error) => errors.push(error))
+  const onError = (error: unknown): void => void errors.push(error)
+  const oldestFirst = store.list().toSorted((a, b) => unusedSince(a) - unusedSince(b))
+  for (const { id } of oldestFirst) await eraseIfDue(id, host, nowMs).catch(onError)
+  for (const record of store.list()) await retireIfAbandoned(record, host, nowMs).catch(onError)
   if (errors.length > 0) throw errors[0]
 }
 
-function unusedSince({ retiredAtMs, volumes }: FilesRecord): number {
-  const times = [retiredAtMs, ...volumes.map(({ unusedSinceMs }) => unusedSinceMs)]
+function unusedSince({ releasedAtMs, volumes }: FilesRecord): number {
+  const times = [releasedAtMs, ...volumes.map(({ unusedSinceMs }) => unusedSinceMs)]
   return Math.min(...times.map((time) => time ?? Number.MAX_SAFE_INTEGER))
 }
 
-async function expireRecord(record: FilesRecord, host: ExpiryHost, nowMs: number): Promise<void> {
+function describeFiles({ container, namespace, podName }: FilesRecord): string {
+  return `the unused files of container "${container}" of pod ${namespace}/${podName}`
+}
+
+async function eraseIfDue(id: string, host: ExpiryHost, nowMs: number): Promise<void> {
   const { store, notify } = host
-  const ifUnchanged = (task: () => Promise<unknown>) =>
-    store.exclusively(record, async () => store.get(record.id) === record && task())
+  const record = store.get(id)
+  if (record === undefined) return
   const directory = filesDirectory(record)
-  const subject = `the files of container "${record.container}" of pod ${record.namespace}/${record.podName}`
-  if (record.retiredAtMs === undefined && (await isAbandoned(record, host, nowMs))) {
-    const isRetired = await ifUnchanged(() => store.save({ ...record, retiredAtMs: nowMs }))
-    if (isRetired)
-      notify('ContainerFilesKept', `${subject} are no longer used, and stay in ${directory} for seven days`)
-    return
+  const findCause = async (sinceMs: number): Promise<ErasureCause | undefined> => {
+    if (nowMs - sinceMs >= UNDO_PERIOD_MS) return 'Expired'
+    if (!existsSync(directory) || !(await host.isDiskLow(directory))) return undefined
+    notify('Warning', 'ContainerFilesErased', `the disk is filling up, so ${describeFiles(record)} are erased early`)
+    return 'DiskLow'
   }
-  const isDue = async (sinceMs: number | undefined): Promise<boolean> => {
-    if (sinceMs === undefined) return false
-    if (nowMs - sinceMs >= RETENTION_MS || !existsSync(directory)) return true
-    if (!(await host.isDiskLow(directory))) return false
-    notify('ContainerFilesErased', `the disk is filling up, so ${subject} that are no longer used are erased early`)
-    return true
-  }
-  if (await isDue(record.retiredAtMs)) return void (await ifUnchanged(() => store.remove(record)))
-  const expired: KeptVolume[] = []
-  for (const volume of record.volumes) if (await isDue(volume.unusedSinceMs)) expired.push(volume)
-  if (expired.length === 0) return
-  await ifUnchanged(async () => {
-    for (const { path } of expired) await discardTree(volumeDirectory(record, path))
-    await store.save({ ...record, volumes: record.volumes.filter((volume) => !expired.includes(volume)) })
+  await store.exclusively(record, async () => {
+    if (store.get(id) !== record) return
+    const cause = isUnused(record, host) ? await findCause(record.retiredAtMs ?? nowMs) : undefined
+    if (cause) return store.remove(record, cause)
+    let { volumes } = record
+    for (const { path, unusedSinceMs } of record.volumes) {
+      const volumeCause = unusedSinceMs === undefined ? undefined : await findCause(unusedSinceMs)
+      if (volumeCause === undefined) continue
+      await store.erase(volumeDirectory(record, path), volumeCause)
+      volumes = volumes.filter((volume) => volume.path !== path)
+    }
+    if (volumes !== record.volumes) await store.save({ ...record, volumes })
+  })
+}
+
+/** Includes a finished pod whose containers were removed for space, because it may be the one that filled the disk. */
+function isUnused(record: FilesRecord, { listPods }: ExpiryHost): boolean {
+  const { retiredAtMs, releasedAtMs, serviceName, holder, podUid } = record
+  if (serviceName !== undefined) return retiredAtMs !== undefined
+  if (releasedAtMs !== undefined) return true
+  return holder === undefined && listPods().some((pod) => uidOf(pod) === podUid && isTerminal(pod))
+}
+
+async function retireIfAbandoned(record: FilesRecord, host: ExpiryHost, nowMs: number): Promise<void> {
+  const { store, notify } = host
+  const cause = record.retiredAtMs === undefined ? await findAbandonment(record, host, nowMs) : undefined
+  if (cause === undefined) return
+  await store.exclusively(record, async () => {
+    if (store.get(record.id) !== record) return
+    await store.save({ ...record, retiredAtMs: nowMs })
+    if (!(await hasVolumeData(record))) return
+    const kept = `${describeFiles(record)} stay in ${filesDirectory(record)} for seven days`
+    if (cause === 'Removed') notify('Normal', 'ContainerFilesKept', kept)
+    else notify('Warning', 'ContainerFilesLeftBehind', `its service runs without them, so ${kept}`)
   })
 }
 
 /** A stopped Compose service keeps its files for as long as it exists, unless it has started without them. */
-async function isAbandoned(record: FilesRecord, host: ExpiryHost, nowMs: number): Promise<boolean> {
-  const { store, client, signal } = host
+async function findAbandonment(
+  record: FilesRecord,
+  { store, client, listPods, signal }: ExpiryHost,
+  nowMs: number,
+): Promise<'Removed' | 'Replaced' | undefined> {
   const { releasedAtMs, serviceName, key, container } = record
-  if (releasedAtMs === undefined) return false
-  if (serviceName === undefined) return nowMs - releasedAtMs >= WORKLOAD_HANDOVER_MS
-  if (nowMs - releasedAtMs < REPLICA_HANDOVER_MS) return false
-  if (!belongsTo(record, await readOwner(client, record, signal))) return true
-  if (!(await hasEndpoints(client, record, signal))) return false
+  const handoverMs = serviceName === undefined ? WORKLOAD_HANDOVER_MS : REPLICA_HANDOVER_MS
+  if (releasedAtMs === undefined || nowMs - releasedAtMs < handoverMs) return undefined
+  if (serviceName === undefined || !belongsTo(record, await readOwner(client, record, signal))) return 'Removed'
+  if (!(await hasEndpoints(client, record, signal))) return undefined
   const isSuccessor = (pod: Readonly<Pod>): boolean =>
     successionKey(pod) === key && isActive(pod) && store.find(uidOf(pod), container) === undefined
-  return !host.listPods().some(isSuccessor)
+  return listPods().some(isSuccessor) ? undefined : 'Replaced'
 }

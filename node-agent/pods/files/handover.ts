@@ -15,10 +15,9 @@ import { findComposeService, successionKey } from '../../../lib/workloads/contai
 import { uidOf } from '../../bound-objects.ts'
 import { call, type Engine, type EngineContainer, EngineUnavailableError, LABEL } from '../engine.ts'
 import { attemptOf } from '../observed-pod.ts'
-import { eraseContainerFiles } from './erase.ts'
 import { findWritableLayer, readStorage } from './layers.ts'
 import { type FilesRecord, type FilesStore, layerDirectory, volumeDirectory } from './store.ts'
-import { discardTree, moveTree } from './trees.ts'
+import { moveTree, removeCopy } from './trees.ts'
 
 export interface HandoverHost {
   readonly engine: Engine
@@ -83,11 +82,11 @@ export async function give(before: FilesRecord, run: EngineContainer, host: Hand
   const free = before.holder?.id === run.id ? before : await collect(before, host)
   const layerKey = layerKeyOf(findPod(free.podUid), run)
   const layer = layerDirectory(free)
-  if (layerKey !== free.layerKey || run.startedAt !== undefined) await discardTree(layer)
+  if (layerKey !== free.layerKey || run.startedAt !== undefined) await store.erase(layer, 'Scratch')
   const record = await store.save({ ...free, layerKey, attempt: attemptOf(run), holder: holderOf(run) })
   if (!existsSync(layer)) return record
   const upper = await findWritableLayer(engine, run.id)
-  await eraseContainerFiles(upper)
+  await removeCopy(upper)
   await moveTree(layer, upper)
   return record
 }

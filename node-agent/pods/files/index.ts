@@ -16,7 +16,7 @@ import type { PodManager } from '../known-pods.ts'
 import { hasStarted, type ObservedPod } from '../observed-pod.ts'
 import type { PodContainer } from '../plan.ts'
 import type { KeptVolumes } from '../volumes/image-volumes.ts'
-import { expireFiles, hasData, isDiskLow } from './expiry.ts'
+import { type ExpiryHost, expireFiles, hasVolumeData, isDiskLow } from './expiry.ts'
 import { collect } from './handover.ts'
 import { attach, prepare, track } from './runs.ts'
 import { type FilesRecord, type FilesStore, openFilesStore } from './store.ts'
@@ -44,7 +44,7 @@ export interface ContainerFiles {
 
 export interface FileKeeper {
   /** Call it with every listing of the containers. */
-  sync(observed: ReadonlyMap<string, ObservedPod>): void
+  sync(observed: ReadonlyMap<string, ObservedPod>, podUids: ReadonlySet<string>): void
   /** Call it before a container is created. Collects the files of its previous run, or of its predecessor. */
   prepare(pod: Readonly<Pod>, container: PodContainer, attempt: number): Promise<KeptVolumes>
   /** Call it between the container's creation and its start. */
@@ -53,6 +53,8 @@ export interface FileKeeper {
   detach(id: string): Promise<void>
   /** Call it once the pod has no containers. */
   release(uid: string): Promise<void>
+  /** Erases unused files now, if their disk is filling up. */
+  reclaim(): Promise<void>
   /** The message of the pod's condition: '' for none, and undefined until the pod has been examined. */
   unmountedData(uid: string): string | undefined
 }
@@ -117,10 +119,10 @@ async function expire(state: State, options: FilesOptions, signal: AbortSignal):
     await store.exclusively(record, async () => {
       if (store.get(record.id) === record && record.releasedAtMs === undefined) await markReleased(record, store)
     })
-  const notify = (reason: string, message: string): void => {
+  const notify: ExpiryHost['notify'] = (type, reason, message) => {
     log.info(message)
     const machine = { apiVersion: Machine.apiVersion, kind: Machine.kind, metadata: { name: machineName } }
-    events.record(machine, { type: reason === 'ContainerFilesKept' ? 'Normal' : 'Warning', reason, message })
+    events.record(machine, { type, reason, message })
   }
   await expireFiles({ store, client, listPods: pods.list, notify, isDiskLow, signal }, Date.now())
   return DONE
@@ -128,7 +130,7 @@ async function expire(state: State, options: FilesOptions, signal: AbortSignal):
 
 async function markReleased(record: FilesRecord, store: FilesStore): Promise<void> {
   const nowMs = Date.now()
-  if (record.serviceName === undefined && !(await hasData(record))) return store.remove(record)
+  if (record.serviceName === undefined && !(await hasVolumeData(record))) return store.remove(record, 'Empty')
   await store.save({ ...record, releasedAtMs: nowMs, ...(record.key === undefined && { retiredAtMs: nowMs }) })
 }
 
@@ -151,8 +153,10 @@ function createKeeper(state: State, options: FilesOptions, engine: Engine, signa
   }
   /** By container ID, for the runs that were last listed. */
   let tracking = new Map<string, Promise<void>>()
-  const trackListed = (): void => {
-    const latest = [...state.observed.values()].flatMap(({ containers }) =>
+  const trackListed = (podUids: ReadonlySet<string>): void => {
+    // After the agent's start, a pod may not be known yet.
+    const known = [...state.observed.values()].filter(({ uid }) => podUids.has(uid))
+    const latest = known.flatMap(({ containers }) =>
       [...containers.values()].flatMap((runs) => runs.find(hasStarted) ?? []),
     )
     const begin = (run: EngineContainer): Promise<void> =>
@@ -163,9 +167,9 @@ function createKeeper(state: State, options: FilesOptions, engine: Engine, signa
     tracking = new Map(latest.map((run) => [run.id, tracking.get(run.id) ?? begin(run)]))
   }
   return {
-    sync: (observed) => {
+    sync: (observed, podUids) => {
       state.observed = observed
-      trackListed()
+      trackListed(podUids)
     },
     prepare: (pod, container, attempt) => prepare(pod, container, attempt, host),
     attach: (pod, id, hasImageVolumes) => attach(pod, id, hasImageVolumes, host),
@@ -182,6 +186,7 @@ function createKeeper(state: State, options: FilesOptions, engine: Engine, signa
       for (const record of store.list().filter(isUsed))
         await update(record, store, (current) => isUsed(current) && release(current))
     },
+    reclaim: async () => void (await expire(state, options, signal)),
     unmountedData: (uid) => state.messages.get(uid),
   }
 }

@@ -10,8 +10,9 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
+import { type ErasureCause, eraseDirectory } from '../../data-copies/erase.ts'
 import { openObjectCache } from '../../object-cache.ts'
-import { eraseContainerFiles } from './erase.ts'
+import { discardTree } from './trees.ts'
 
 const KeptVolume = z.object({
   /** In the container. */
@@ -69,7 +70,9 @@ export interface FilesStore {
   /** Resolves when the record is durable. */
   save(record: FilesRecord): Promise<FilesRecord>
   /** Erases the files and the record. */
-  remove(record: FilesRecord): Promise<void>
+  remove(record: FilesRecord, cause: ErasureCause): Promise<void>
+  /** The only removal of files that a container has written. Does nothing if the directory does not exist. */
+  erase(directory: string, cause: ErasureCause): Promise<void>
   /** Serializes the changes of the records that a pod could use. Read the record inside the task. */
   exclusively<T>(subject: Pick<FilesRecord, 'key' | 'podUid'>, task: () => Promise<T>): Promise<T>
 }
@@ -119,7 +122,10 @@ export async function openFilesStore(dataDir: string, log: Logger, onChange: () 
     else damaged(`${uid}.json`, error)
   }
   const serialize = keyedLimiter()
+  const erase: FilesStore['erase'] = (directory, cause) =>
+    discardTree(directory, (path) => eraseDirectory(path, cause, log))
   return {
+    erase,
     list: () => [...records.values()],
     get: (id) => records.get(id),
     find: (podUid, container) => records.get(used.get(useKey({ podUid, container })) ?? ''),
@@ -129,8 +135,8 @@ export async function openFilesStore(dataDir: string, log: Logger, onChange: () 
       onChange()
       return record
     },
-    async remove(record) {
-      await eraseContainerFiles(filesDirectory(record))
+    async remove(record, cause) {
+      await erase(filesDirectory(record), cause)
       await files.remove([record.id])
       drop(record.id)
       onChange()

@@ -12,6 +12,7 @@ import {
   opendir,
   readlink,
   rename,
+  rm,
   symlink,
   unlink,
   utimes,
@@ -21,8 +22,6 @@ import { runOrThrow } from '../../../lib/os/command.ts'
 import { syncDirectory, syncFileSystem } from '../../../lib/os/durable-file.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { openEntry, openRoot, pathOf } from '../volumes/handles.ts'
-import { eraseContainerFiles } from './erase.ts'
-import type { KeptVolume } from './store.ts'
 
 const COPY_TIMEOUT_MS = 6 * 3_600_000
 /** Bounds the open descriptors. */
@@ -48,7 +47,7 @@ export async function moveTree(source: string, destination: string): Promise<voi
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EXDEV') throw error
     const draft = `${destination}.draft`
-    await eraseContainerFiles(draft)
+    await removeCopy(draft)
     await copyTree(source, draft)
     await syncFileSystem(draft)
     await rename(draft, destination)
@@ -59,14 +58,19 @@ export async function moveTree(source: string, destination: string): Promise<voi
   await syncDirectory(dirname(source))
 }
 
+/** For files that also exist elsewhere, or in an image. */
+export function removeCopy(directory: string): Promise<void> {
+  return rm(directory, { recursive: true, force: true })
+}
+
 /** Renames it first, so that a crash cannot leave a part that passes for the whole. */
-export async function discardTree(directory: string): Promise<void> {
+export async function discardTree(directory: string, erase = removeCopy): Promise<void> {
   const discarded = `${directory}.discarded`
-  await eraseContainerFiles(discarded)
+  if (existsSync(discarded)) await erase(discarded)
   if (!existsSync(directory)) return
   await rename(directory, discarded)
   await syncDirectory(dirname(directory))
-  await eraseContainerFiles(discarded)
+  await erase(discarded)
 }
 
 /**
@@ -129,7 +133,10 @@ async function copyAttributes({ uid, gid, mode, atime, mtime }: Stats, target: F
 }
 
 /** Whether it has a regular file that did not come from the image. A container may be changing it. */
-export async function hasWrittenFiles(directory: string, volume: KeptVolume): Promise<boolean> {
+export async function hasWrittenFiles(
+  directory: string,
+  volume: { readonly createdAt: string; readonly startedAt?: string | undefined },
+): Promise<boolean> {
   const root = await openRoot(directory).catch(ignoreErrno('ENOENT'))
   if (root === undefined) return false
   // Docker fills a volume between these times, and keeps the modification times. So do programs that unpack archives.

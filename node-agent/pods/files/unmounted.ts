@@ -51,7 +51,7 @@ export function describeUnmounted(
   if (service !== undefined)
     return (
       `service ${service} ${verb} its image's VOLUME ${listed}, which is neither backed up nor moved to another ` +
-      `machine; add ${added} to its volumes, and the name to the top-level volumes`
+      `machine; add ${added} to its volumes, and the name to the top-level volumes (or a tmpfs, if the files are disposable)`
     )
   return (
     `container "${container}" ${verb} its image's VOLUME ${listed}, which is not backed up and lasts only as long ` +

@@ -55,7 +55,7 @@ const pod = (name: string, owner?: string, metadata: object = {}) =>
     metadata: {
       name,
       namespace: 'default',
-      ...(owner && { ownerReferences: [{ kind: owner, controller: true }] }),
+      ...(owner && { ownerReferences: [{ kind: owner, name: 'owner', controller: true }] }),
       ...metadata,
     },
     spec: { nodeName: 'm1', containers: [] },

@@ -9,6 +9,7 @@ import { CONFIG_HASH, MANAGED_BY, MANAGED_BY_LABEL, SERVICE_LABEL } from '../../
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../../../crds/machine/volume-directories.ts'
+import { serviceLabels } from '../../../../lib/compose/names.ts'
 import { machine, withFault } from '../../../support/objects/objects.ts'
 
 const test = suite('placement of pods')
@@ -300,6 +301,18 @@ test('a machine that has pulled the image of a template attracts one of its pods
   assert.equal(place(pod('load', on('m2')), replica('first')), ['m2'])
   assert.equal(place(replica('first', on('m2')), replica('second')), ['m1'])
   assert.equal(place(replica('stranger', {}, 'other')), ['m1'])
+})
+
+test("a machine that keeps a service's files attracts one of its pods", () => {
+  const plain = host('m2', 'a')
+  const machines = [host('m1', 'a'), { ...plain, status: { ...plain.status, containerFiles: ['default/Service/db'] } }]
+  const replica = (name: string, spec: object = {}): Pod => pod(name, spec, serviceLabels('default', 'db'))
+  const place = (...pods: Pod[]): unknown[] =>
+    plan({ units: asUnits(pods), machines, assumed: new Map() }).flatMap((action) =>
+      action.do === 'bind' ? [action.machine] : [],
+    )
+  assert.equal(place(pod('load', on('m2')), replica('first')), ['m2'])
+  assert.equal(place(replica('first', on('m2')), replica('second')), ['m1'])
 })
 
 test.run()

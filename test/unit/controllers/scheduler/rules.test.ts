@@ -333,6 +333,7 @@ const TESTED_SEPARATELY = [
   'podAffinity',
   'podNetwork',
   'podSpread',
+  'containerFiles',
   'preparedImage',
   'pressure',
   'resourceClaims',
