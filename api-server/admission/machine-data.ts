@@ -20,12 +20,12 @@ import { findPeers, hasHealthyReplica, type RedundancySources } from '../../lib/
 import { describeStayingState, findStayingCopies, findStayingState } from '../../lib/data-copies/staying.ts'
 import { findSoleCopies } from '../../lib/images/holders.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import { findUnmountedData } from '../../lib/workloads/container-files.ts'
 import { isKnownUnreadable } from '../../lib/workloads/machine-state.ts'
 import { mayLeaveState } from '../../lib/workloads/unit-failover.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
+import { describeContainerFiles } from './container-files.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { type ListVisible, listStored, visibleTo } from './visible-objects.ts'
 
@@ -42,7 +42,7 @@ export function machineDataWarnings(context: PluginContext): AdmissionPlugin {
       const isCordon = machine.spec?.unschedulable && !previous.spec?.unschedulable
       if (!isDrain && !isCordon) return
       const warnings = (isDrain ? describeDrain : describeCordon)(machine, listVisible, registry)
-      for (const warning of [...warnings, ...describeUnmountedData(machine, listVisible)]) request.warn(warning)
+      for (const warning of [...warnings, ...describeContainerFiles(machine, listVisible)]) request.warn(warning)
     },
     validateDelete: (object, request) =>
       describeDeletion(object as Machine, visibleTo(request, context), registry).forEach(request.warn),
@@ -79,7 +79,7 @@ function describeDeletion(machine: Readonly<Machine>, listVisible: ListVisible, 
     )
   const images = describeSoleImages(machine, listVisible, registry)
   if (images) data.push(`${images}; see "flotilla image list", and load them again`)
-  return [...data, ...describeUnmountedData(machine, listVisible), ...offerRemainingCopies(name, listVisible)]
+  return [...data, ...describeContainerFiles(machine, listVisible), ...offerRemainingCopies(name, listVisible)]
 }
 
 /** "kubectl drain" begins with a plain cordon. */
@@ -92,20 +92,6 @@ function describeCordon(machine: Readonly<Machine>, listVisible: ListVisible, re
   const sources = createRedundancySources(listVisible, registry)
   const warnings = [...describeMachineData(name, ofSameUnits, sources), ...describePinnedData(name, others)]
   return warnings.length > 0 ? [...warnings, ...suggestMove(machine)] : []
-}
-
-function describeUnmountedData({ metadata, status }: Readonly<Machine>, listVisible: ListVisible): string[] {
-  const namespaces = new Set(status?.containerFiles?.map((key) => key.split('/')[0]))
-  const pods = [...namespaces].flatMap((namespace) => listVisible<Pod>(Pod, namespace) ?? [])
-  const atRisk = pods.filter((pod) => pod.spec.nodeName === metadata.name && findUnmountedData(pod))
-  if (atRisk.length === 0) return []
-  const names = abbreviateList(
-    atRisk.map(({ metadata: pod }) => `${pod.namespace}/${pod.name}`),
-    MAX_NAMED,
-  )
-  return [
-    `these pods have data in an image's VOLUME without a volume, and lose it if they leave ${metadata.name}: ${names}; "flotilla status" names the line to add`,
-  ]
 }
 
 function mayBeLeftBehind({ spec, status }: DataCopy, registry: Registry): boolean {

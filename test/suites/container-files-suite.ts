@@ -145,6 +145,18 @@ async function storesInEnclosingVolume(): Promise<void> {
   assert.is(await exec('nested', 'stat -c %u /db/data'), '999')
   await remove('nested')
   assert.equal(readdirSync(join(directory, 'data')).sort(), ['rows', 'seed'])
+
+  const volumes = [
+    { name: 'disk', emptyDir: {} },
+    { name: 'memory', emptyDir: { medium: 'Memory' } },
+  ]
+  const writers = volumes.map(({ name }) =>
+    shell(WRITE, { name, image: IMAGE, volumeMounts: [{ name, mountPath: '/db' }] }),
+  )
+  const reader = shell(RUN, { volumeMounts: volumes.map(({ name }) => ({ name, mountPath: `/${name}` })) })
+  await machine.createPod('scratch', { initContainers: writers, containers: [reader], volumes } as Pod['spec'])
+  assert.is(await exec('scratch', 'echo $(cat /disk/data/* /memory/data/*)'), 'row seed row seed')
+  await remove('scratch')
 }
 
 async function hidesNoData(): Promise<void> {
@@ -229,7 +241,7 @@ export function runContainerFilesSuite(options: DockerdOptions = {}): void {
   })
   test('a VOLUME survives a crash, is reported, and moves into the volume that is added for it', keepsVolumeOfPod)
   test('a Compose service keeps its layer until an update, and its VOLUME until it is removed', keepsWhatComposeKeeps)
-  test('a VOLUME is stored in the host path that encloses it', storesInEnclosingVolume)
+  test('a VOLUME is stored in the volume that encloses it', storesInEnclosingVolume)
   test("an older agent's container keeps running, and an enclosing volume does not hide its data", hidesNoData)
   test('a VOLUME survives the removal of its container, as by the repair of its image', survivesLostContainer)
   test('unused files go after seven days or on a full disk, but not those of a stopped service', expiresUnusedFiles)

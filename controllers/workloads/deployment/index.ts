@@ -7,6 +7,7 @@ import { Deployment, type Pod, ReplicaSet } from '../../../crds/kubernetes/index
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
+import { findUnmountedData } from '../../../lib/workloads/container-files.ts'
 import { controllerUid } from '../../../lib/workloads/owner-references.ts'
 import { isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { isPodCutOff } from '../../../lib/workloads/reachability.ts'
@@ -38,8 +39,11 @@ export function createDeployments(options: DeploymentOptions): Runnable {
     const pod = pods.get(key)
     const isGone = !pod || !delaysRecreate(pod) || pod.metadata.uid !== previous?.metadata.uid
     const deployment = isGone ? findController(findController(previous, options.sets), deployments) : undefined
-    return deployment?.spec.strategy?.type === 'Recreate' ? [keyOf(deployment)] : []
+    const isRecreated = deployment?.spec.strategy?.type === 'Recreate' || (previous && findUnmountedData(previous))
+    return deployment && isRecreated ? [keyOf(deployment)] : []
   }
+  const hasUnmountedData = (set: Readonly<ReplicaSet>): boolean =>
+    pods.inGroup(controllerUid, set.metadata.uid ?? '').some((pod) => delaysRecreate(pod) && findUnmountedData(pod))
   return createWorkloadController<Deployment, { sets: ReplicaSet }>(options, {
     name: 'deployment',
     kind: Deployment,
@@ -47,8 +51,11 @@ export function createDeployments(options: DeploymentOptions): Runnable {
     owns: { sets: { kind: ReplicaSet, source: options.sets, ...bySelector(selectorOf) } },
     watches: [watch(pods, waitingForPod), watchIsolation<Deployment>(machines, deployments)],
     plan: (deployment, context) => {
+      // The only container of a Compose service must stop before its successor can have its data.
+      const isSoleContainer = isComposeObject(deployment) && deployment.spec.replicas === 1
+      const mustStopFirst = isSoleContainer && context.sets.items.some(hasUnmountedData)
       const { actions, ...rest } = plan({
-        deployment,
+        deployment: mustStopFirst ? withRecreate(deployment) : deployment,
         sets: context.sets.items,
         remainingPods,
         cutOffPods,
@@ -62,6 +69,10 @@ export function createDeployments(options: DeploymentOptions): Runnable {
       }
     },
   })
+}
+
+function withRecreate(deployment: Readonly<Deployment>): Deployment {
+  return { ...deployment, spec: { ...deployment.spec, strategy: { type: 'Recreate' } } }
 }
 
 /** A Compose service with data is a StatefulSet, so one that is a Deployment need not wait for a lost machine. */

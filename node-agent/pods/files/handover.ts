@@ -10,11 +10,12 @@ import { CONFIG_HASH, RECREATION } from '../../../crds/kubernetes/compose-labels
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { workloadName } from '../../../lib/compose/names.ts'
 import { listIfExists } from '../../../lib/os/files.ts'
+import { DeadlineError } from '../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { findComposeService, successionKey } from '../../../lib/workloads/container-files.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { call, type Engine, type EngineContainer, EngineUnavailableError, LABEL } from '../engine.ts'
-import { attemptOf } from '../observed-pod.ts'
+import { attemptOf, type ObservedPod } from '../observed-pod.ts'
 import { findWritableLayer, readStorage } from './layers.ts'
 import { type FilesRecord, type FilesStore, layerDirectory, volumeDirectory } from './store.ts'
 import { moveTree, removeCopy } from './trees.ts'
@@ -23,6 +24,7 @@ export interface HandoverHost {
   readonly engine: Engine
   readonly store: FilesStore
   readonly findPod: (uid: string) => Readonly<Pod> | undefined
+  readonly findObserved: (uid: string) => ObservedPod | undefined
   readonly warn: (record: FilesRecord, reason: string, message: string) => void
 }
 
@@ -97,11 +99,14 @@ export async function collect(before: FilesRecord, host: HandoverHost): Promise<
   // The user may have moved Docker's data directory.
   const record = { ...before, dockerRoot: (await readStorage(engine)).DockerRootDir }
   if (record.holder === undefined) return record.dockerRoot === before.dockerRoot ? before : store.save(record)
-  const run = await engine.inspect(record.holder.id).catch(ignoreUnlessUnavailable)
+  const { id } = record.holder
+  const runs = host.findObserved(record.podUid)?.containers.get(record.container)
+  const isBroken = runs?.some((one) => one.id === id && one.fault)
+  const run = isBroken ? undefined : await engine.inspect(id).catch(ignoreUnlessTransient)
   const { volumes: anonymous } = run ? holderOf(run) : record.holder
   for (const { path, source, name } of anonymous) {
     await collectVolume(source, volumeDirectory(record, path))
-    if (run === undefined) await call(() => engine.docker.getVolume(name).remove()).catch(ignoreUnlessUnavailable)
+    if (run === undefined) await call(() => engine.docker.getVolume(name).remove()).catch(() => undefined)
   }
   if (run) await collectLayer(record, run, host)
   const collected = anonymous
@@ -132,7 +137,7 @@ async function collectLayer(record: FilesRecord, run: EngineContainer, host: Han
     await moveTree(upper, layer)
     await mkdir(upper)
   } catch (error) {
-    if (error instanceof EngineUnavailableError) throw error
+    ignoreUnlessTransient(error)
     const message = `cannot keep the files of container "${record.container}" outside its volumes: ${errorMessage(error)}`
     host.warn(record, 'ContainerFilesNotKept', message)
   }
@@ -143,7 +148,7 @@ function wasEvictedForDisk(pod: Readonly<Pod> | undefined): boolean {
   return pod?.status?.reason === 'Evicted' && !pod.status.message?.includes('resource: memory')
 }
 
-function ignoreUnlessUnavailable(error: unknown): undefined {
-  if (error instanceof EngineUnavailableError) throw error
+function ignoreUnlessTransient(error: unknown): undefined {
+  if (error instanceof EngineUnavailableError || error instanceof DeadlineError) throw error
   return undefined
 }

@@ -69,6 +69,7 @@ const SCAN_MS = 5_000
 /** Searching large volumes that have only the image's files takes at most this share of the time. */
 const SCAN_DUTY_CYCLE = 0.02
 const EXPIRY_MS = 30_000
+const MAX_REPORTED_KEYS = 500
 
 export async function openContainerFiles(options: FilesOptions): Promise<ContainerFiles> {
   const { dataDir, onContainerFiles, log } = options
@@ -94,7 +95,8 @@ export async function openContainerFiles(options: FilesOptions): Promise<Contain
 
 function listKeys(store: FilesStore): string[] {
   const wanted = store.list().filter(({ retiredAtMs }) => retiredAtMs === undefined)
-  return [...new Set(wanted.flatMap(({ key }) => key ?? []))].sort()
+  const servicesFirst = wanted.toSorted((a, b) => Number(!a.serviceName) - Number(!b.serviceName))
+  return [...new Set(servicesFirst.flatMap(({ key }) => key ?? []))].slice(0, MAX_REPORTED_KEYS).sort()
 }
 
 async function scan(state: State, { pods, onChange }: FilesOptions): Promise<Result> {

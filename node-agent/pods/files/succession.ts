@@ -11,7 +11,7 @@ import { errorMessage } from '../../../lib/util/errors.ts'
 import { successionKey } from '../../../lib/workloads/container-files.ts'
 import { isActive, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
-import { isRunning, type ObservedPod } from '../observed-pod.ts'
+import { isRunning } from '../observed-pod.ts'
 import { isPersistent, type PodContainer } from '../plan.ts'
 import { ContainerError } from '../start-failure.ts'
 import { targetOf } from '../volumes/mount-paths.ts'
@@ -21,7 +21,6 @@ import type { FilesRecord } from './store.ts'
 
 export interface SuccessionHost extends HandoverHost {
   readonly client: ApiClient
-  readonly findObserved: (uid: string) => ObservedPod | undefined
   readonly signal: AbortSignal
 }
 

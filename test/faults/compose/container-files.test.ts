@@ -81,7 +81,8 @@ const listMachines = () => listPods('{.spec.containers[0].name} {.spec.nodeName}
 function writeComposeFile(release: string, mounts: Readonly<Record<string, readonly string[]>>): void {
   const services = NAMES.map((name) => {
     const service = { image: `${name}:1`, restart: 'unless-stopped', environment: { RELEASE: release } }
-    return [name, { ...service, volumes: mounts[name] ?? [] }]
+    const deploy = name === 'redis' ? { update_config: { order: 'start-first' } } : {}
+    return [name, { ...service, deploy, volumes: mounts[name] ?? [] }]
   })
   const volumes = Object.values(mounts).flatMap((lines) => lines.map((line) => [line.split(':')[0], {}]))
   const project = { name: 'shop', services: Object.fromEntries(services), volumes: Object.fromEntries(volumes) }
@@ -109,7 +110,11 @@ async function addRows(names: readonly string[] = NAMES): Promise<void> {
   for (const name of names) {
     const script = `${IN_PROJECT}; flotilla compose exec -T ${name} sh /insert 2>/dev/null | grep -x '[0-9]*'`
     rows.set(name, (rows.get(name) ?? 0) + 1)
-    assert.is(await untilSucceeds(server, `a row in ${name}`, script), String(rows.get(name)), name)
+    assert.is(
+      await untilSucceeds(server, `a row in ${name}`, script),
+      String(rows.get(name)),
+      `${name}\n${await listMachines()}`,
+    )
   }
 }
 
@@ -152,11 +157,14 @@ step('the rows survive a crash, a restart, and a stop', async () => {
   for (const host of hosts) await on(host, 'docker ps -q -f label=flotilla.dev/container | xargs -r docker kill')
   await addRows()
   await flotilla('compose restart')
+  assert.is(await listMachines(), machines)
   await addRows()
   await flotilla('compose stop')
+  assert.match(await flotilla('cordon m1 m2'), /stopped Compose services lose their files .*shop\/sqlite/)
+  await flotilla('uncordon m1 m2')
   await flotilla('compose start')
   await addRows()
-  assert.equal((await listMachines()).split('\n').sort(), machines.split('\n').sort())
+  assert.is(await listMachines(), machines)
 })
 
 step('an update keeps the volumes of the images, and replaces the other files', async () => {
@@ -172,7 +180,7 @@ step('a drain leaves the databases in place, and a removal is refused', async ()
   const output = await flotilla(`drain ${machine}`)
   assert.match(output, /staying: .*pod\/shop\/redis-\S+ \(a move would lose the data/)
   assert.match(output, /warning: these pods have data in an image's VOLUME/i)
-  assert.match(await flotilla(`machine remove ${machine} --keep-server || true`), 'would be left behind')
+  assert.match(await flotilla(`machine remove ${machine} --keep-server 2>&1 || true`), 'would be left behind')
   await flotilla(`uncordon ${machine}`)
   await addRows(WITH_VOLUME)
 })
