@@ -81,7 +81,7 @@ export function createKeptDirectories(options: Options): Controller {
     for (const copy of recorded) delaysMs.push(await syncCopy(copy, options, signal))
     return { requeueAfterMs: Math.min(...delaysMs) }
   }
-  const controller = createController({ name: 'kept directories', reconcile, workers: 2, log })
+  const controller = createController({ name: 'kept directories', reconcile, workers: 4, log })
   volumes.subscribe((name, previous) => {
     if (previous && volumes.get(name) === undefined) controller.enqueue(name)
   })

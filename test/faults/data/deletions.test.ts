@@ -91,6 +91,8 @@ test('the claims of a scratch namespace are erased with it', async () => {
 
 /** Each run writes 512 KiB to each of its claims. Odd runs delete them while the pod uses them. */
 async function runBuild(number: number, claimCount: number) {
+  const usedPercent = async () => Number.parseInt(await fleet.on('m1', `df --output=pcent ${VOLUMES} | tail -n 1`), 10)
+  await until(async () => (await usedPercent()) < 90, { what: 'room for the next run', ...SLOW })
   const inside = { namespace: 'ci' }
   const workloads = claimWorkloads(fleet.admin, 'ci')
   const claims = Array.from({ length: claimCount }, (_, index) => `run-${number}-${index}`)
