@@ -26,7 +26,7 @@ export function replacedDataAdmission(context: PluginContext): AdmissionPlugin {
       if (finding === undefined) return
       const maySeeBackups = visibleTo(request, context)(VolumeBackup, metadata.namespace) !== undefined
       const cause = maySeeBackups ? finding : 'the backup may lack data, and an earlier backup has it'
-      const override = `name it with --snapshot, or annotate the VolumeTransfer with ${ACCEPT_EMPTY}=true`
+      const override = `name it with --snapshot (a CLI of release 0.5.0 must be upgraded first), or annotate the VolumeTransfer with ${ACCEPT_EMPTY}=true`
       throw badRequest(`${cause}; to restore the newer backup anyway, ${override}`)
     },
   }

@@ -51,12 +51,14 @@ function forgetErased(copy: Copy, observed: Observed): Step | undefined {
   return mayRemain && !isGone ? undefined : { do: 'forget', copy }
 }
 
-/** The new record comes first, so that a recreated claim never appears to have no data. */
+/** The new record comes first, with the same status, so that a recreated claim neither misses it nor waits for it. */
 function relocate(copy: Copy, { namespace, copies }: Observed): Step | undefined {
   const { name } = copy.metadata
   if (copy.metadata.namespace === namespace) return undefined
-  const exists = copies.some(({ metadata }) => metadata.name === name && metadata.namespace === namespace)
-  return exists ? { do: 'forget', copy } : { do: 'create', name, spec: copy.spec }
+  const moved = copies.find(({ metadata }) => metadata.name === name && metadata.namespace === namespace)
+  if (moved === undefined) return { do: 'create', name, spec: copy.spec }
+  const needsStatus = moved.status?.role === undefined && copy.status?.role !== undefined
+  return (needsStatus ? record(moved, copy.status ?? {}) : undefined) ?? { do: 'forget', copy }
 }
 
 function createRecord(volume: Volume, observed: Observed): Step | undefined {
@@ -142,12 +144,12 @@ function describeDeleted(copy: Copy, volume: Volume | undefined, { now }: Observ
   }
   const lastUsedTime = copy.status?.lastUsedTime ?? known?.releaseTime ?? now.toISOString()
   const common = { lastUsedTime, isRetained: undefined }
+  const expiry = new Date(Date.parse(lastUsedTime) + UNDO_PERIOD_MS).toISOString()
+  // A copy that was already expiring, or has been discarded, is still subject to the rules for its reason.
+  if (reason === 'DeletedInUse') return { ...common, reason, keepUntil: keepUntil ?? expiry }
+  if (reason && (keepUntil || copy.spec.discard)) return { ...common, reason, keepUntil }
   if (volume === undefined && known?.state !== 'Deleted')
     return { ...common, reason: reason === 'Replaced' ? reason : 'OwnerDeleted', keepUntil: undefined }
-  // A deletion that the controller has begun is still subject to the rules for the copy's reason.
-  const isUnderWay = reason !== undefined && (keepUntil !== undefined || copy.spec.discard !== undefined)
-  if (isUnderWay) return { ...common, reason, keepUntil }
-  const expiry = new Date(Date.parse(lastUsedTime) + UNDO_PERIOD_MS).toISOString()
   return { ...common, reason: 'OwnerDeleted', keepUntil: expiry }
 }
 

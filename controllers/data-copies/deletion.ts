@@ -63,8 +63,8 @@ function resumeKeeping(copy: Copy, observed: Observed): Step | undefined {
  */
 function syncExpiry(copy: Copy, observed: Observed): Step | undefined {
   const { keepUntil } = copy.spec
-  if (keepUntil === undefined) return undefined
-  if (copy.status?.keepUntil === undefined) return patchSpec(DataCopy, copy, { keepUntil: null })
+  if (keepUntil === undefined || copy.status?.role === undefined) return undefined
+  if (copy.status.keepUntil === undefined) return patchSpec(DataCopy, copy, { keepUntil: null })
   const volume = findVolume(copy, observed)
   const stored = volume?.metadata.annotations?.[KEEP_UNTIL]
   if (volume === undefined || stored === undefined || stored === keepUntil) return undefined

@@ -98,10 +98,11 @@ async function syncUndoPeriod(copy: Copy, offers: Offers, dataDir: string): Prom
     await endUndoPeriod(dataDir, name)
     return undefined
   }
-  const endMs = await ensureUndoPeriod(dataDir, name)
+  // The user's date is stored on the machine too, because the record can disappear with its namespace.
+  const endMs = await ensureUndoPeriod(dataDir, name, Date.parse(copy.spec.keepUntil ?? '') || 0)
   if (offers.has(name)) return formatOffer(endMs)
-  const requestedMs = Date.parse(copy.spec.keepUntil ?? keepUntil ?? '') || 0
-  return new Date(Math.max(endMs, requestedMs)).toISOString()
+  const serverMs = copy.spec.keepUntil ? 0 : Date.parse(keepUntil ?? '') || 0
+  return new Date(Math.max(endMs, serverMs)).toISOString()
 }
 
 function relieveDisks(

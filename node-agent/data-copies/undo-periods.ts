@@ -22,12 +22,13 @@ function recordPath(dataDir: string, name: string): string {
 /** The starts that a full disk has kept from being stored, by the path of their record. */
 const unstored = new Map<string, Date>()
 
-/** Begins the period unless it has begun, and resolves with its end. */
-export async function ensureUndoPeriod(dataDir: string, name: string): Promise<number> {
+/** Begins the period unless it has begun, postpones it if it would end before `minEndMs`, and resolves with its end. */
+export async function ensureUndoPeriod(dataDir: string, name: string, minEndMs = 0): Promise<number> {
   const path = recordPath(dataDir, name)
   const storedMs = Date.parse((await readTextIfExists(path)) ?? '')
-  if (Number.isFinite(storedMs)) return storedMs + UNDO_PERIOD_MS
-  const start = unstored.get(path) ?? new Date()
+  if (storedMs + UNDO_PERIOD_MS >= minEndMs) return storedMs + UNDO_PERIOD_MS
+  const beganMs = storedMs || (unstored.get(path)?.getTime() ?? Date.now())
+  const start = new Date(Math.max(beganMs, minEndMs - UNDO_PERIOD_MS))
   unstored.set(path, start)
   const store = async (): Promise<void> => {
     await mkdir(dirname(path), { recursive: true })

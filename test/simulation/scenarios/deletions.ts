@@ -1,11 +1,13 @@
 /** Deleted data stays for seven days, and for as long as it is reported. */
+
 import assert from 'node:assert/strict'
-import { PersistentVolume, PersistentVolumeClaim } from '../../../crds/index.ts'
+import { DataCopy, Namespace, PersistentVolume, PersistentVolumeClaim, RoleBinding } from '../../../crds/index.ts'
 import { SCRATCH } from '../../../crds/machine/deleted-claims.ts'
 import { NAMESPACE } from '../operator/manifests.ts'
 import type { Operator } from '../operator/operator.ts'
 import { ClaimWorkload } from '../operator/stateful.ts'
-import { discard, expire, listRecords, revert, waitForKeptCopy } from '../operator/volumes.ts'
+import { specPatch } from '../operator/user.ts'
+import { discard, expire, listRecords, revert, waitForKeptCopy, waitForUndoPeriod } from '../operator/volumes.ts'
 import { eventually } from '../operator/waits.ts'
 import { elapse } from '../runtime/kernel.ts'
 import { expectRunning, expectStored, startOnFirstMachine, stop, writeLabel } from './contents.ts'
@@ -13,6 +15,7 @@ import { expectNoProblem, expectProblem } from './reports.ts'
 import type { Scenario } from './scenario.ts'
 
 const OBSERVATION_MS = 90_000
+const DAY_MS = 86_400_000
 
 async function deleteStopped(workload: ClaimWorkload): Promise<void> {
   await stop(workload)
@@ -99,9 +102,55 @@ async function keepWhileReported(operator: Operator): Promise<void> {
   await expectStored(workload, 'm1: old', 'm1: third', 'm1: fourth')
 }
 
+/** The namespace is deleted, and is recreated while the copy's machine is down. */
+async function recreateNamespace(operator: Operator): Promise<void> {
+  const { admin, fleet } = operator
+  const workload = new ClaimWorkload(operator)
+  await startOnFirstMachine(workload)
+  await deleteStopped(workload)
+  const { name } = (await waitForUndoPeriod(workload)).metadata
+  const keepUntil = new Date(Date.now() + 20 * DAY_MS).toISOString()
+  await admin.patch(DataCopy, name, specPatch({ keepUntil }, NAMESPACE))
+  await elapse(5_000)
+  const { items: bindings } = await admin.list(RoleBinding, { namespace: NAMESPACE })
+  await admin.delete(Namespace, NAMESPACE)
+  await elapse(OBSERVATION_MS)
+  await fleet.skipDays(10)
+  await elapse(OBSERVATION_MS)
+
+  fleet.host('m1').powerOff()
+  await admin.create(Namespace, { metadata: { name: NAMESPACE } })
+  for (const { metadata, roleRef, subjects } of bindings)
+    await admin.create(RoleBinding, { metadata: { name: metadata.name, namespace: NAMESPACE }, roleRef, subjects })
+  await elapse(OBSERVATION_MS)
+  fleet.data.historyOf(workload.name).allowedRewinds += 1
+  await workload.scale(1)
+  await expectRunning(workload, 'm2: empty')
+  fleet.host('m1').powerOn()
+  await elapse(OBSERVATION_MS)
+  await expectStored(workload, 'm1: old', 'm2: empty')
+}
+
+/** An administrator tidies up the volume that a claim has left when it was deleted in use. */
+async function deleteReleasedVolume(operator: Operator): Promise<void> {
+  const workload = new ClaimWorkload(operator)
+  await startOnFirstMachine(workload)
+  await workload.deleteClaim()
+  await workload.delete()
+  workload.replicas = 0
+  await operator.admin.delete(PersistentVolume, (await waitForUndoPeriod(workload)).metadata.name)
+  await elapse(OBSERVATION_MS)
+  await expectStored(workload, 'm1: old')
+  giveUpRows(workload)
+  await operator.fleet.skipDays(8)
+  await expectStored(workload)
+}
+
 export const DELETION_SCENARIOS: readonly Scenario[] = [
   { name: 'deletions/undo', play: undoDeletion },
   { name: 'deletions/discard', play: discardByName },
   { name: 'deletions/scratch', play: deleteScratch },
+  { name: 'deletions/namespace', play: recreateNamespace },
+  { name: 'deletions/released-volume', play: deleteReleasedVolume },
   { name: 'deletions/reported', play: keepWhileReported },
 ]

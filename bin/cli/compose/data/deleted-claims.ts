@@ -42,7 +42,7 @@ export function describeDeletion(workload: ApiObject, claimName: string, state: 
   if (claim === undefined)
     return `${subject} was deleted; ${revert} recovers a kept copy, and "flotilla volume restore ${key}" a backup`
   if (!claim.metadata.deletionTimestamp) return undefined
-  return `${subject} is being deleted; to keep its data, run ${revert} within a day of stopping the service`
+  return `${subject} is being deleted; to keep its data, run ${revert} within seven days of stopping the service`
 }
 
 function listClaimNames(workload: ApiObject): readonly string[] {

@@ -35,7 +35,7 @@ const EXPLAINED = new Set<ResourceType | undefined>([KINDS.ingress, KINDS.claim,
 const DELETION_EFFECTS: Readonly<Record<string, string>> = {
   PersistentVolumeClaim: `The claim is deleted once no pod uses it. ${DATA_LOSS}`,
   PersistentVolume: `The volume is deleted once no claim is bound to it. ${DATA_LOSS}`,
-  Namespace: 'The namespace is deleted with all its objects and their history. Undo cannot bring them back.',
+  Namespace: `The namespace is deleted with all its objects and their history. Undo brings back only its Secrets. ${DATA_LOSS}`,
   CustomResourceDefinition: 'The kind is deleted with all its objects. Undo cannot bring those objects back.',
 }
 
