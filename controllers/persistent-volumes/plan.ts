@@ -20,6 +20,7 @@ import {
   isErasedWithClaim,
   isToBeRemoved,
   mayContainData,
+  NEWER_COPY,
   PROVISIONER_ANNOTATION,
   REPLACED_BY,
   USED_BYTES,
@@ -28,8 +29,7 @@ import { KEEP_UNTIL, PREVIOUS_RECLAIM_POLICY } from '../../crds/machine/volume-t
 import type { Draft } from '../../lib/client/client.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
-import { type Copy, mayBeUnknownData } from '../../lib/data-copies/copies.ts'
-import { describeUnknownData } from '../../lib/data-copies/messages.ts'
+import { type Copy, isUnknownData, mayBeUnknownData } from '../../lib/data-copies/copies.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import {
   assignVolumes,
@@ -111,6 +111,8 @@ export function planClaim(observed: ObservedClaim): ClaimStep | undefined {
   if (metadata.deletionTimestamp) return planDeletion(observed)
   const accepted = accept(observed)
   if (accepted) return accepted
+  const marked = markNewerCopy(observed)
+  if (marked) return marked
   if (!spec.volumeName) return find(observed)
   const volume = volumes.find(({ metadata: { name } }) => name === spec.volumeName)
   if (volume && volume.spec.claimRef?.uid === metadata.uid) return keepBound(claim, volume)
@@ -168,6 +170,13 @@ function accept({ claim, classes }: ObservedClaim): ClaimStep | undefined {
   }
 }
 
+/** Tells the scheduler and the diagnosis that the claim gets no empty volume. */
+function markNewerCopy({ claim, listCopies }: ObservedClaim): ClaimStep | undefined {
+  const name = claim.spec.volumeName ? undefined : listCopies?.().find(isUnknownData)?.metadata.name
+  if (name === claim.metadata.annotations?.[NEWER_COPY]) return undefined
+  return { do: 'change', body: { metadata: { annotations: { [NEWER_COPY]: name ?? null } } } }
+}
+
 /** For a volume that the claim names. */
 function whyNotBindable(volume: Volume, claim: Claim): string | undefined {
   const { claimRef, storageClassName = '' } = volume.spec
@@ -213,8 +222,8 @@ function find(observed: ObservedClaim): ClaimStep | undefined {
   if (taken) return { do: 'change', body: { metadata: {}, spec: { volumeName: taken.metadata.name } } }
   const volume = own.find((each) => isReservedFor(each, claim)) ?? choose(observed)
   if (volume) return { do: 'take', volume }
-  const newer = observed.listCopies?.().find(mayBeUnknownData)
-  if (newer) return wait(warning('NewerDataFound', describeUnknownData(newer)))
+  // A record without a role may turn out to be such a copy.
+  if (observed.listCopies?.().some(mayBeUnknownData)) return undefined
   const machine = firstMachine(pods)
   const { storageClassName = '' } = claim.spec
   const storageClass = observed.classes.find(({ metadata }) => metadata.name === storageClassName)

@@ -3,7 +3,7 @@
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { ephemeralClaimName, isOwnedByPod, volumeClaimName } from '../../crds/kubernetes/pod/sources.ts'
 import { affinityTerms } from '../../crds/machine/volume-affinity.ts'
-import { heldBy, SAME_MACHINE_AS } from '../../crds/machine/volume-directories.ts'
+import { heldBy, NEWER_COPY, SAME_MACHINE_AS } from '../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import {
   candidatesFor,
@@ -91,6 +91,7 @@ function buildVolumeConstraint(
   // The binder writes the volume first and the claim second.
   const taken = all.find(({ spec }) => spec.claimRef && spec.claimRef.uid === claim.metadata.uid)
   if (taken) return { volume: affinityOf(taken) }
+  if (claim.metadata.annotations?.[NEWER_COPY]) return { problem: 'has newer data than the restored server knows' }
   const candidates = candidatesFor(claim, all).map((one) => ({ name: one.metadata.name, ...affinityOf(one) }))
   const isReserved = all.some((one) => isReservedFor(one, claim))
   if (isReserved || (candidates.length > 0 && !isDelayed(claim))) return { problem: 'is not bound yet' }

@@ -1,4 +1,5 @@
 /** Completes a group of claim transfers, checks whether it can succeed, and starts it. Pure. */
+
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { directoryMachine, usedBytes } from '../../crds/machine/volume-directories.ts'
 import {
@@ -8,6 +9,8 @@ import {
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
 import { isDiskAbsent } from '../../lib/data-copies/copies.ts'
+import { findUnmountedData } from '../../lib/workloads/container-files.ts'
+import { isActive } from '../../lib/workloads/pod-state.ts'
 import type { Refusal } from './choose-machine.ts'
 import { CANCELED, findMemberFailure, findRefusal } from './failures.ts'
 import { findKeptVolumeRefusal, findRevertedVolume } from './kept-volumes.ts'
@@ -122,6 +125,10 @@ function findSourceRefusal({ metadata, spec }: Transfer, observed: Observed): st
   if (!hasMachine(source, observed)) return `machine ${source} had the data and has been removed; ${instead}`
   if (!hasReadyMachine(source, observed))
     return `machine ${source} has the data and ${describeUnusable(source, observed)}; ${instead}`
+  const unmounted = observed
+    .listClaimPods(spec.claimName)
+    .flatMap((pod) => (isActive(pod) && findUnmountedData(pod)) || [])
+  if (unmounted[0]) return `the move would leave data behind: ${unmounted[0].message}`
   const copy = findVolumeCopy(volume, observed)
   if (copy && isDiskAbsent(copy)) return `its disk is not mounted on ${source}; mount it and try again, or, ${instead}`
   return isMissing(volume, observed) ? `the directory is missing on ${source}; ${instead}` : undefined

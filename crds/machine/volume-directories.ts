@@ -26,7 +26,10 @@ export const SAME_MACHINE_AS = 'flotilla.dev/same-machine-as'
 export const RESTORED_FROM = 'flotilla.dev/restored-from'
 /** Volume annotation, `VOLUME@MACHINE`: the volume that replaced it after that backup was taken. */
 export const SUPERSEDED_BY = 'flotilla.dev/superseded-by'
-/** Volume annotation: a copy of its claim that was in use after that backup was taken. Pods wait for a decision on it. */
+/**
+ * Annotation of a restored volume or an unbound claim: a copy of the claim that was in use after that backup was taken.
+ * Pods wait for a decision on it.
+ */
 export const NEWER_COPY = 'flotilla.dev/newer-copy'
 
 export interface Successor {

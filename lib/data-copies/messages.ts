@@ -27,12 +27,6 @@ export function describeNewerCopy(copy: Copy, backup: Readonly<VolumeBackup> | u
   return `${copy.spec.machineName} keeps a copy ${age}${comparison}; ${remedy}`
 }
 
-/** Why a claim's pods wait. */
-export function describeUnknownData(copy: Copy): string {
-  const cause = `${copy.spec.machineName} has newer data of ${ownerKey(copy)} than the server knows`
-  return `${cause}; to use it: ${formatRevertCommand(copy)}; to give it up: ${formatDiscardCommand(copy)}`
-}
-
 /** Names the remedies that need no backup. */
 export function describeProblem({ kind, copy }: CopyProblem): string {
   const { machineName } = copy.spec

@@ -39,6 +39,7 @@ export const STATE_ANNOTATIONS: ReadonlySet<string> = new Set([
   'ingress.flotilla.dev/take-ports',
   'ingress.flotilla.dev/host-claims',
   'volume.kubernetes.io/selected-node',
+  'flotilla.dev/newer-copy',
   'volume.kubernetes.io/storage-provisioner',
 ])
 

@@ -17,6 +17,7 @@ import {
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
 import { isFinished, KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
+import { isUnknownData } from '../../../lib/data-copies/copies.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { byHealthPrecheck, MACHINE_PREFIX } from '../indexers.ts'
@@ -62,6 +63,8 @@ export async function checkClaim(claim: Readonly<PersistentVolumeClaim>, view: V
   if (status?.phase === 'Lost') return failed(claim, 'ClaimLost', `it has lost its volume ${spec.volumeName}`)
   if (status?.phase === 'Bound') return await checkBoundClaim(claim, view)
   if (awaitsTransfer(claim, view)) return PROGRESSING
+  const newer = (await findDataFindings(claim, view)).find(({ copy }) => isUnknownData(copy))
+  if (newer) return failed(claim, newer.reason, [newer.message, ...newer.remedies].join('; '))
   const obstacle = whyNotProvisionable(claim)
   if (!spec.volumeName && (isProvisionable(claim) || (isDelayed(claim) && obstacle === undefined))) return HEALTHY
   const message =

@@ -41,7 +41,10 @@ export async function createUser(session: Session, name: string, grant: Grant): 
   await requirePermissions(session, [...tokenPermissions('list', 'create'), ...bindingPermissions('list'), binding])
   const tokens = (await listUserTokens(session)).filter(({ user }) => user === name)
   if (tokens.some(isValid))
-    throw new Error(`user ${name} already exists: replace their kubeconfig with flotilla user rotate ${name}`)
+    throw new Error(
+      `user ${name} already exists: replace their kubeconfig with flotilla user rotate ${name}, ` +
+        `or, if they have lost their role, run flotilla user remove ${name} and repeat this`,
+    )
   // An unfinished removal would also delete the new binding.
   if (tokens.length > 0) await waitForRevocation(session, tokens)
   await api.request('GET', `${RBAC}/clusterroles/${encodeURIComponent(role)}`, { signal }).catch((error) => {

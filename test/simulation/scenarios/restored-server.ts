@@ -1,15 +1,21 @@
 /** The disks outrank a server that is restored from an older backup. */
 
-import { DataCopy, Unit } from '../../../crds/index.ts'
+import { DataCopy, Pod, Unit } from '../../../crds/index.ts'
 import { awaitConvergence } from '../invariants/convergence.ts'
 import { NAMESPACE } from '../operator/manifests.ts'
 import type { Operator } from '../operator/operator.ts'
 import { ClaimWorkload, UnitWorkload } from '../operator/stateful.ts'
 import { specPatch } from '../operator/user.ts'
-import { revert, transfer, waitForKeptCopy } from '../operator/volumes.ts'
+import { discard, revert, transfer, waitForKeptCopy } from '../operator/volumes.ts'
 import { elapse } from '../runtime/kernel.ts'
 import { describeProcesses, expectRunning, moveAndWrite, startOnFirstMachine, stop, writeLabel } from './contents.ts'
-import { expectNoProblem, expectProblem, expectUnknownData, waitForCurrentCopy } from './reports.ts'
+import {
+  expectNoProblem,
+  expectProblem,
+  expectUnknownData,
+  expectUnschedulable,
+  waitForCurrentCopy,
+} from './reports.ts'
 import type { Scenario } from './scenario.ts'
 
 const RETENTION_MS = 10_000
@@ -72,6 +78,26 @@ async function awaitNewerClaim(operator: Operator): Promise<void> {
   await expectProblem(database)
   await revert(database)
   await expectRunning(database, 'm1: old')
+  await expectNoProblem(database)
+}
+
+async function discardNewerClaim(operator: Operator): Promise<void> {
+  const { fleet } = operator
+  const backup = await fleet.server.storage.read()
+  const database = new ClaimWorkload(operator)
+  await startOnFirstMachine(database)
+  fleet.restoreServer(backup)
+  await expectUnknownData(database)
+  await operator.cordon('m1')
+  await database.apply()
+  await elapse(OBSERVATION_MS)
+  // A pod that is placed now could be on the wrong machine for a revert.
+  await operator.tenant.delete(Pod, 'db-0', { namespace: NAMESPACE })
+  await expectUnschedulable(database)
+  fleet.data.ignore(database.name)
+  fleet.data.historyOf(database.name).allowedRewinds += 1
+  await discard(database, await waitForKeptCopy(database), 'Force')
+  await expectRunning(database, 'm2: empty')
   await expectNoProblem(database)
 }
 
@@ -166,6 +192,7 @@ export const RESTORED_SERVER_SCENARIOS: readonly Scenario[] = [
   { name: 'restored-server/reverted-claim', play: keepRevertedClaim },
   { name: 'restored-server/recreated-claim', play: followRecreatedClaim },
   { name: 'restored-server/newer-claim', play: awaitNewerClaim },
+  { name: 'restored-server/discarded-claim', play: discardNewerClaim },
   { name: 'restored-server/newer-unit', play: reportNewerUnit },
   { name: 'restored-server/unaware-volume', play: holdUnawareVolume },
   { name: 'restored-server/unready-machine', play: reviveMachine },

@@ -21,6 +21,9 @@ const MOVE_ALONE = { ...MOVE, group: { name: 'g', claimNames: ['data'] } }
 const RESTORE = { ...MOVE, backupName: 'data' }
 const LOCAL = { spec: { csi: null, local: { path: '/mnt' } } }
 const EPHEMERAL = { metadata: { ownerReferences: [{ kind: 'Pod', controller: true }] } }
+const UNMOUNTED = {
+  status: { conditions: [{ type: 'UnmountedImageVolume', status: 'True', message: 'add a volume' }] },
+}
 const MISSING = { metadata: { annotations: { [DIRECTORY_STATE]: 'Missing' } } }
 
 function scaleToZero(fleet: Simulation, spec: object = {}): void {
@@ -33,6 +36,7 @@ const REFUSALS: readonly (readonly [string, object, (fleet: Simulation) => unkno
   ['has no volume', MOVE, (fleet) => fleet.put(PersistentVolume, 'old-data', { spec: { claimRef: { uid: 'other' } } })],
   ['only a volume that Flotilla has provisioned', MOVE, (fleet) => fleet.put(PersistentVolume, 'old-data', LOCAL)],
   ['missing on m1; to use a backup', MOVE, (fleet) => fleet.put(PersistentVolume, 'old-data', MISSING)],
+  ['would leave data behind: add a volume', MOVE, (fleet) => fleet.put(Pod, 'db-0', UNMOUNTED)],
   ['ephemeral', MOVE, (fleet) => fleet.put(PersistentVolumeClaim, 'data', EPHEMERAL)],
   ['flotilla volume restore pvc/data -n shop', MOVE, (fleet) => fleet.setReady('m1', false)],
   ['no other machine', { claimName: 'data' }, (fleet) => ['m2', 'm3'].map((name) => fleet.delete(Machine, name))],
