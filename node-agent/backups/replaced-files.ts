@@ -34,7 +34,7 @@ const SAMPLE_FORMAT = /^([\w-]{5})([\w-]{5})([+?])$/
 const PAGE_BYTES = 512
 /** Programs save up to three ordinary files by replacing them, such as a snapshot, a log and an index. */
 const MANY_FILES = 4
-/** Fewer surviving bytes may be a stray file, such as one that `rm *` has skipped. */
+/** Fewer surviving bytes may be a stray file, such as one that a shell's `*` has skipped. */
 const SURVIVING_BYTES = 2 ** 20
 /** Entries that have not proven to last count only if the backup has shrunk to this share. */
 const SHRUNK_RATIO = 0.5

@@ -20,11 +20,14 @@ const OTHER_REMOVALS: OtherRemovals = {
   'last-known.ts': [1, 'a cache'],
   'network/wireguard/key.ts': [1, "the machine's key"],
   'object-cache.ts': [1, 'a cache'],
-  'pods/engine.ts': [1, "a container's anonymous volumes"],
+  'pods/engine.ts': [1, "a container's anonymous volumes, after pods/files has moved their contents out"],
+  'pods/files/handover.ts': [2, 'an emptied anonymous volume, and the layer of a container that has not started'],
+  'pods/files/trees.ts': [3, 'the draft of a move, and its source once the copy is durable'],
   'pods/sandbox/pod-cgroup.ts': [1, 'the settings of a slice'],
   'pods/teardown.ts': [1, 'Secret files'],
   'pods/volumes/fill.ts': [3, 'copies of the files of an image'],
   'pods/volumes/image-copy.ts': [1, 'a container that never starts'],
+  'pods/volumes/image-volumes.ts': [2, 'copies of the files of an image'],
   'pods/volumes/in-memory.ts': [1, 'an emptyDir in memory'],
   'pods/volumes/index.ts': [1, 'the emptyDir volumes of a deleted pod, as in Kubernetes'],
   'pods/volumes/kept-directories.ts': [1, 'copies of the files of an image'],
@@ -44,9 +47,9 @@ const OTHER_REMOVALS: OtherRemovals = {
 
 const REMOVALS = [
   /\b(?:rm|rmSync|rmdir|rmdirSync)\((?:[^()]|\((?:[^()]|\([^()]{0,200}\)){0,200}\)){0,200}?,\s*(?:[A-Za-z_.]+\s*\)|\{[^}]{0,200}(?:recursive|\.\.\.))/g,
-  /\bremoveDurable\(/g,
+  /\bremoveDurable\(|\bawait (?:removeCopy|discardTree)\(/g,
   /['"`](?:\/(?:usr\/)?bin\/)?rm['"` ]|['"]--?delete/g,
-  /\bv: true\b|\bpruneVolumes\(|\bgetVolume\([^()]{0,200}\)\s*\.remove\(/g,
+  /\bv: (?:true\b|!)|\bpruneVolumes\(|\bgetVolume\([^()]{0,200}\)\s*\.remove\(/g,
 ]
 
 function countRemovals(text: string): number {

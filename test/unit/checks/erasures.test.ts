@@ -15,6 +15,8 @@ for (const text of [
   "await run('rm', ['-rf', path])",
   "await run('find', [path, '-delete'])",
   'await container.remove({ v: true })',
+  'await container.remove({ v: !keepsVolumes })',
+  'await discardTree(path)',
   'await docker.getVolume(name).remove()',
 ])
   test(`fails for ${text}`, () => assert.match(check(text).join(), 'use eraseDirectory'))
