@@ -15,7 +15,7 @@ import { type Context, createWorkloadController, type Owners, type WorkloadOptio
 import { bySelector, type Source, watch } from '../shared/dependents.ts'
 import { watchIsolation } from '../shared/isolation.ts'
 import { isSameTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
-import { type Action, plan } from './plan.ts'
+import { type Action, findNewReplicaSet, plan } from './plan.ts'
 import { replicasOf } from './sizes.ts'
 import { isIntermediate } from './status.ts'
 
@@ -53,10 +53,12 @@ export function createDeployments(options: DeploymentOptions): Runnable {
     plan: (deployment, context) => {
       // The only container of a Compose service must stop before its successor can have its data.
       const isSoleContainer = isComposeObject(deployment) && deployment.spec.replicas === 1
-      const mustStopFirst = isSoleContainer && context.sets.items.some(hasUnmountedData)
+      const sets = context.sets.items
+      const mustStopFirst =
+        isSoleContainer && sets.some((set) => hasUnmountedData(set) && set !== findNewReplicaSet(deployment, sets))
       const { actions, ...rest } = plan({
         deployment: mustStopFirst ? withRecreate(deployment) : deployment,
-        sets: context.sets.items,
+        sets,
         remainingPods,
         cutOffPods,
         nowMs: context.nowMs,

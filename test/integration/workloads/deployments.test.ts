@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { Deployment, Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
+import { UNMOUNTED_IMAGE_VOLUME } from '../../../lib/workloads/container-files.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
@@ -145,6 +146,36 @@ test('the update of a Compose service does not wait for its pod on a lost machin
   await rolledOut('composed')
   assert.equal(await imagesOf('composed'), ['web:2'])
   await fleet.admin.patch(Pod, name, { ...merge, body: { metadata: { finalizers: null } } })
+})
+
+test("data in a VOLUME of a Compose service's new container does not stop the old one early", async () => {
+  const metadata = { labels: { app: 'surge', [MANAGED_BY_LABEL]: MANAGED_BY } }
+  const spec = { replicas: 1, selector: { matchLabels: { app: 'surge' } }, template: template('surge', 'web:1') }
+  await fleet.admin.create(Deployment, { metadata: { name: 'surge', ...metadata }, spec } as never, NAMESPACE)
+  await rolledOut('surge')
+  await change('surge', { minReadySeconds: 3_600, template: template('surge', 'web:2') })
+  const findStarted = async (image: string) => {
+    const { items } = await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: 'app=surge' })
+    return items.find((pod) => pod.spec.containers[0]?.image === image && pod.status?.phase === 'Running')
+  }
+  const reportData = async (image: string): Promise<void> => {
+    const pod = await until(() => findStarted(image), { what: `a pod of ${image}` })
+    const conditions = [...(pod?.status?.conditions ?? []), { type: UNMOUNTED_IMAGE_VOLUME, status: 'True' }]
+    const patch = { ...NAMESPACE, type: 'merge', subresource: 'status', body: { status: { conditions } } } as const
+    await fleet.observed(await fleet.admin.patch(Pod, pod?.metadata.name ?? '', patch))
+    const { generation } = (await change('surge', { revisionHistoryLimit: Number(image.at(-1)) })).metadata
+    const isSynced = async () =>
+      (await fleet.admin.get(Deployment, 'surge', NAMESPACE)).status?.observedGeneration === generation
+    await until(isSynced, { what: 'a sync of the Deployment' })
+  }
+  const countDesired = async (): Promise<number> => {
+    const { items } = await fleet.admin.list(ReplicaSet, { ...NAMESPACE, labelSelector: 'app=surge' })
+    return items.filter((set) => set.spec.replicas === 1).length
+  }
+  await reportData('web:2')
+  assert.is(await countDesired(), 2)
+  await reportData('web:1')
+  await until(async () => (await countDesired()) === 1, { what: 'the old container to stop' })
 })
 
 test('a ReplicationController counts all pods with its labels, regardless of their creator', async () => {
