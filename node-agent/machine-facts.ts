@@ -69,7 +69,7 @@ export function createMachineFactsReader(
       portConflicts: manager.portConflicts,
       loadedImages: loadedImages.heldIds(),
       preparedTemplates: loadedImages.preparedTemplates(),
-      containerFiles: manager.containerFiles,
+      ...manager.containerFiles,
       cloudConfig,
       diskFailures: manager.diskFailures,
       docker: manager.docker.isUsed ? manager.docker : idleEngineState(dockerSocket),

@@ -9,7 +9,7 @@ const MAX_NAMED = 5
 
 export function describeContainerFiles(machine: Readonly<Machine>, listVisible: ListVisible): string[] {
   const { name } = machine.metadata
-  const keys = machine.status?.containerFiles ?? []
+  const keys = (machine.status?.containerFiles ?? []).filter((key) => !key.includes('@'))
   const namespaces = new Set(keys.map((key) => key.split('/')[0]))
   const podsByNamespace = new Map([...namespaces].map((namespace) => [namespace, listVisible<Pod>(Pod, namespace)]))
   const pods = [...podsByNamespace.values()].flatMap((visible) => visible ?? []).filter(isActive)
@@ -31,6 +31,12 @@ export function describeContainerFiles(machine: Readonly<Machine>, listVisible: 
     warnings.push(
       `these stopped Compose services lose their files outside volumes if they start on another machine than ${name}: ` +
         abbreviateList(stopped, MAX_NAMED),
+    )
+  const leftBehind = (machine.status?.leftBehindData ?? []).map(({ workload }) => workload)
+  const visible = [...new Set(leftBehind)].filter((workload) => listVisible(Pod, workload.split('/')[0]))
+  if (visible.length > 0)
+    warnings.push(
+      `${name} has the only copy of data that ${abbreviateList(visible, MAX_NAMED)} left behind; see "flotilla status"`,
     )
   return warnings
 }

@@ -6,7 +6,7 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import { MACHINE_SPREAD } from '../../crds/kubernetes/node-labels.ts'
 import { unmergedRequirements } from '../../crds/kubernetes/pod/label-keys.ts'
 import { PRESSURES, toleratesPressure } from '../../crds/machine/machine-pressure.ts'
-import { successionKey } from '../../lib/workloads/container-files.ts'
+import { replicaKey, successionKey } from '../../lib/workloads/container-files.ts'
 import { POD_TEMPLATE_HASH } from '../workloads/shared/template-hash.ts'
 import { matchesPodSelector } from './rules/placed-pods.ts'
 import type {
@@ -51,9 +51,9 @@ export function buildPodConstraints(pod: Readonly<Pod>, name: string): PodConstr
   })
   const toleratedPressures = PRESSURES.filter((type) => toleratesPressure(pod, type))
   const configHash = pod.metadata.annotations?.[CONFIG_HASH]
-  const succession = successionKey(pod)
+  const key = successionKey(pod)
   return {
-    ...(succession && { succession }),
+    ...(key && { succession: { key, replicaKey: replicaKey(key, pod) } }),
     ...(configHash && { template: toTemplateKey(pod.metadata.namespace ?? '', configHash) }),
     ...(toleratedPressures.length > 0 && { toleratedPressures }),
     ...(machines && { machines }),

@@ -5,6 +5,7 @@ import { Conditions, Quantity, Taint } from '../kind/metadata.ts'
 import { AgentFeatures } from './agent-features.ts'
 import { checkDrainRequest, DrainRequest, DrainStatus, dropCanceledRequest } from './drain-fields.ts'
 import { LastReboot } from './last-reboot.ts'
+import { LeftBehindData } from './left-behind-data.ts'
 import { ClosedSockets, MachineSockets } from './listening-sockets.ts'
 import { type MachineConditions, summarizeFault } from './machine-faults.ts'
 import { PortConflicts } from './port-conflicts.ts'
@@ -194,7 +195,13 @@ export const Machine = defineKind({
         containerFiles: z
           .array(z.string())
           .optional()
-          .describe("Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod."),
+          .describe(
+            "Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod. With @HASH, only for a pod of another template.",
+          ),
+        leftBehindData: z
+          .array(LeftBehindData)
+          .optional()
+          .describe("Data of images' VOLUME paths that workloads have left on the machine. It does not expire."),
         keyHashes: z
           .array(z.string())
           .optional()

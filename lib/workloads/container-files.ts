@@ -7,6 +7,9 @@ import { ownerChain } from './owner-chain.ts'
 /** A pod condition, and the reason of its problem: a container has written to a `VOLUME` that is in no volume. */
 export const UNMOUNTED_IMAGE_VOLUME = 'UnmountedImageVolume'
 
+/** Enough for valid names. The author of a pod chooses its owner references, and must not inflate the Machine. */
+const MAX_KEY_LENGTH = 400
+
 export function findUnmountedData({ status }: Readonly<Pod>): PodCondition | undefined {
   return status?.conditions?.find(({ type, status }) => type === UNMOUNTED_IMAGE_VOLUME && status === 'True')
 }
@@ -28,5 +31,13 @@ export function successionKey(pod: Readonly<Pod>): string | undefined {
   if (owners.some(({ kind }) => kind === 'Job')) return undefined
   const top = owners.at(-1)
   if (top === undefined || top.kind === 'StatefulSet') return `${namespace}/Pod/${name}`
-  return `${namespace}/${top.kind}/${top.name}`
+  return `${namespace}/${top.kind}/${top.name}`.slice(0, MAX_KEY_LENGTH)
+}
+
+/**
+ * How a machine lists the `key` of a replica that may move: `KEY@TEMPLATE-HASH`. It attracts the pods of a restart or an
+ * update, which have another template, but not the replacement of an evicted pod.
+ */
+export function replicaKey(key: string, { metadata }: Readonly<Pod>): string {
+  return `${key}@${metadata.labels?.['pod-template-hash'] ?? ''}`
 }

@@ -482,10 +482,34 @@ spec:
                   items:
                     type: string
                 containerFiles:
-                  description: Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod.
+                  description: Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod. With
+                    @HASH, only for a pod of another template.
                   type: array
                   items:
                     type: string
+                leftBehindData:
+                  description: Data of images' VOLUME paths that workloads have left on the machine. It does not expire.
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      workload:
+                        type: string
+                        description: The workload, as NAMESPACE/KIND/NAME.
+                      path:
+                        type: string
+                        description: The VOLUME's path in the container.
+                      directory:
+                        type: string
+                        description: Where the data is stored on the machine.
+                      since:
+                        type: string
+                        description: When the data was left behind.
+                    required:
+                      - workload
+                      - path
+                      - directory
+                      - since
                 keyHashes:
                   description: SHA-256 hashes of the public keys that the machine may authenticate with. Removing a hash revokes the key.
                   type: array

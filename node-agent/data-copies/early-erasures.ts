@@ -3,8 +3,8 @@ import { EARLY_ERASURE, type MachineWarning } from '../../crds/machine/machine-w
 import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
 
 export interface EarlyErasures {
-  /** Records that the copy was erased before the end of its undo period. */
-  noteEarlyErasure(copy: Copy): void
+  /** Records that a copy, or the data of the named owner, was erased before the end of its undo period. */
+  noteEarlyErasure(copy: Copy | string): void
   describeEarlyErasures(): MachineWarning | undefined
 }
 
@@ -15,7 +15,8 @@ export function createEarlyErasures(): EarlyErasures {
   let latest: { readonly owner: string; readonly timeMs: number }[] = []
   return {
     noteEarlyErasure: (copy) => {
-      latest = [{ owner: ownerKey(copy), timeMs: Date.now() }, ...latest].slice(0, MAX_NAMED)
+      const owner = typeof copy === 'string' ? copy : ownerKey(copy)
+      latest = [{ owner, timeMs: Date.now() }, ...latest].slice(0, MAX_NAMED)
     },
     describeEarlyErasures: () => {
       const owners = latest.filter(({ timeMs }) => Date.now() - timeMs < REPORT_MS).map(({ owner }) => owner)

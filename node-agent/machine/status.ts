@@ -91,6 +91,7 @@ export interface MachineFacts {
   readonly preparedTemplates?: readonly string[]
   /** Undefined until the records have been read. */
   readonly containerFiles?: readonly string[] | undefined
+  readonly leftBehindData?: Readonly<Status['leftBehindData']>
   /** The agent's endpoint, if it has one. */
   readonly endpoint: { readonly address: string; readonly port: number } | undefined
   /** The trusted CAs, reported only if the Machine has the CA annotation. */
@@ -125,6 +126,7 @@ export function statusChange(
     ...buildOptionalList('loadedImages', before, seen),
     ...buildOptionalList('preparedTemplates', before, seen),
     ...buildOptionalList('containerFiles', before, seen),
+    ...buildOptionalList('leftBehindData', before, seen),
     ...(seen.cloudConfig && { cloudConfig: seen.cloudConfig }),
     ...(seen.update && { update: updateStatus(before.update, seen.update, now) }),
     ...(seen.update?.slots && { updateSlots: seen.update.slots }),
@@ -147,7 +149,13 @@ export function listValidConditions(status: Status | undefined, bootID: string |
 
 /** The field is absent while the list is empty, because older servers do not know it. */
 function buildOptionalList(
-  field: 'allowedUnsafeSysctls' | 'portConflicts' | 'loadedImages' | 'preparedTemplates' | 'containerFiles',
+  field:
+    | 'allowedUnsafeSysctls'
+    | 'portConflicts'
+    | 'loadedImages'
+    | 'preparedTemplates'
+    | 'containerFiles'
+    | 'leftBehindData',
   before: Status,
   seen: MachineFacts,
 ): Partial<Status> {

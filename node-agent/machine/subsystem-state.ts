@@ -24,7 +24,7 @@ export interface SubsystemState {
   ingress?: MachineFacts['ingress']
   failingLoops?: MachineFacts['failingLoops']
   portConflicts?: MachineFacts['portConflicts']
-  containerFiles?: MachineFacts['containerFiles']
+  containerFiles?: Pick<MachineFacts, 'containerFiles' | 'leftBehindData'>
   diskFailures?: MachineFacts['diskFailures']
   docker: EngineState
   /** The pods as of the last Docker query. */

@@ -24,7 +24,7 @@ import { watchClaimedVolumes } from './volumes/claimed.ts'
 
 export interface PodsOptions
   extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'files' | 'writer' | 'loop' | 'tokenGeneration'>,
-    Pick<FilesOptions, 'onContainerFiles'> {
+    Pick<FilesOptions, 'onContainerFiles' | 'evictionHard'> {
   /** Subscribes to the renewals of the machine's certificate. */
   readonly onTlsRenewal?: ((listener: () => void) => void) | undefined
   /** Static pods, which run independently of the API server. */

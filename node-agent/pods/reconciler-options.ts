@@ -35,6 +35,7 @@ export interface ReconcilerOptions {
   > &
     Partial<Pick<MachineNetwork, 'dockerSettled' | 'isDockerSettled'>>
   readonly services: Pick<MachineServices, 'inNamespace'> &
+    Partial<Pick<MachineServices, 'countEndpoints'>> &
     Partial<Pick<MachineServices, 'forwardHostPorts' | 'isInRotation' | 'catchUp'>>
   /** If absent, NetworkPolicies are not enforced. */
   readonly policies?: Pick<Policies, 'enforce' | 'mayExist'>

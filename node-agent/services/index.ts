@@ -76,6 +76,8 @@ export interface MachineServices extends Runnable {
   /** Replaces the machines whose endpoints are skipped. */
   setUnreachable(peers: readonly Peer[]): void
   readonly isInRotation: IsInRotation
+  /** On all machines, without the terminating ones. 0 until Services are known. */
+  countEndpoints(namespace: string, serviceName: string): number
 }
 
 /** The rules stay when the agent stops, so connections outlive it. */
@@ -101,6 +103,7 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
       await run({ ...options, onKnown, onApplied: catchUp.markApplied, ...state }, loop, signal)
     },
     isInRotation: (uid) => known?.isInRotation(uid) ?? false,
+    countEndpoints: (namespace, serviceName) => known?.countEndpoints(`${namespace}/${serviceName}`) ?? 0,
     setUnreachable(peers) {
       unreachable = peers
       loop.wake()

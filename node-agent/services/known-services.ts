@@ -46,6 +46,7 @@ export interface ServiceCache {
   readonly ready: Promise<void>
   objects(): Objects
   readonly isInRotation: IsInRotation
+  countEndpoints(serviceKey: string): number
   /** The Services that changed, or whose slices did, since the last call. The first call returns all. */
   takeChanges(): readonly ServiceState[]
   /** The Services whose own ports the machines open, by name. Undefined until the informers have synced. */
@@ -131,6 +132,10 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
     stopped,
     objects,
     isInRotation: trackRotation(slices, options.machineName, systemClock.monotonicMs),
+    countEndpoints: (key) => {
+      const endpoints = readState(key).slices.flatMap((slice) => slice.endpoints)
+      return endpoints.filter(({ conditions }) => conditions?.terminating !== true).length
+    },
     takeChanges: () => {
       const ofCopy = unseenCopy
       unseenCopy = []

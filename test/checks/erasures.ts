@@ -47,7 +47,7 @@ const OTHER_REMOVALS: OtherRemovals = {
 
 const REMOVALS = [
   /\b(?:rm|rmSync|rmdir|rmdirSync)\((?:[^()]|\((?:[^()]|\([^()]{0,200}\)){0,200}\)){0,200}?,\s*(?:[A-Za-z_.]+\s*\)|\{[^}]{0,200}(?:recursive|\.\.\.))/g,
-  /\bremoveDurable\(|\bawait (?:removeCopy|discardTree)\(/g,
+  /\bremoveDurable\(|\bawait (?:removeTree|discardTree)\(/g,
   /['"`](?:\/(?:usr\/)?bin\/)?rm['"` ]|['"]--?delete/g,
   /\bv: (?:true\b|!)|\bpruneVolumes\(|\bgetVolume\([^()]{0,200}\)\s*\.remove\(/g,
 ]

@@ -1,14 +1,16 @@
 /** The files that containers write outside their volumes, on a real Docker engine. The tests replace the controllers. */
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { CONFIG_HASH } from '../../crds/kubernetes/compose-labels.ts'
-import { Pod, Service } from '../../crds/kubernetes/index.ts'
+import { EndpointSlice, Pod, Service } from '../../crds/kubernetes/index.ts'
+import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { serviceLabels } from '../../lib/compose/names.ts'
 import { findUnmountedData } from '../../lib/workloads/container-files.ts'
 import { expireFiles } from '../../node-agent/pods/files/expiry.ts'
-import { openFilesStore } from '../../node-agent/pods/files/store.ts'
+import { listLeftBehind } from '../../node-agent/pods/files/left-behind.ts'
+import { type FilesStore, openFilesStore } from '../../node-agent/pods/files/store.ts'
 import { moveToOwnNetwork } from '../support/lab/own-namespaces.ts'
 import { log } from '../support/log.ts'
 import { BUSYBOX, type DockerdOptions } from '../support/pods/dockerd.ts'
@@ -122,6 +124,7 @@ async function keepsWhatComposeKeeps(): Promise<void> {
   await machine.stopAgent()
   machine.startAgent()
   await start('app-2', composeMetadata('app'))
+  assert.ok(findUnmountedData(await machine.admin.get(Pod, 'app-2', IN_DEFAULT)))
   assert.is(await exec('app-2', READ), 'seed row layer')
 
   // A Deployment creates the next pod while the previous one is stopping.
@@ -195,24 +198,105 @@ async function survivesLostContainer(): Promise<void> {
   await remove('lost')
 }
 
-async function expiresUnusedFiles(): Promise<void> {
-  await createService('stopped')
-  await start('stopped-1', composeMetadata('stopped'))
-  await exec('stopped-1', WRITE)
-  await remove('stopped-1')
+interface Expiry {
+  readonly store: FilesStore
+  readonly erasedEarly: readonly string[]
+  /** Runs the agent's expiry as it would after that many days. */
+  expire(days: number, isDiskFilling?: boolean): Promise<void>
+}
+
+/** Stops the agent. */
+async function takeOverExpiry(): Promise<Expiry> {
   await machine.stopAgent()
   const store = await openFilesStore(machine.dataDir, log, () => {})
-  const listKept = () => new Set(store.list().map(({ container }) => container))
+  const erasedEarly: string[] = []
   const host = {
     store,
     client: machine.admin,
     listPods: () => [],
     notify: () => {},
+    noteEarlyErasure: (owner: string) => void erasedEarly.push(owner),
     signal: new AbortController().signal,
   }
-  const expire = (days: number, isLow = false) =>
-    expireFiles({ ...host, isDiskLow: async () => isLow }, Date.now() + days * 86_400_000)
-  for (const name of ['app', 'old']) await machine.admin.delete(Service, name, IN_DEFAULT).catch(ignoreApiError(404))
+  const expire: Expiry['expire'] = (days, isFilling = false) =>
+    expireFiles({ ...host, isDiskFilling: async () => isFilling }, Date.now() + days * 86_400_000)
+  return { store, erasedEarly, expire }
+}
+
+/** In each way: a service starts elsewhere, a used volume hides the data, and a pod is evicted. */
+async function leaveDataBehind(): Promise<void> {
+  const ownedBy = (name: string) => ({
+    ownerReferences: [{ apiVersion: 'apps/v1', kind: 'ReplicaSet', name, uid: name, controller: true }],
+  })
+  for (const name of ['moved', 'hidden']) await createService(name)
+  const pods = {
+    'moved-1': composeMetadata('moved'),
+    'hidden-1': composeMetadata('hidden'),
+    evicted: ownedBy('evicted'),
+    deleted: ownedBy('deleted'),
+  }
+  const write = async ([name, metadata]: [string, object]) => {
+    await start(name, metadata)
+    await exec(name, WRITE)
+  }
+  await Promise.all(Object.entries(pods).map(write))
+  const body = { kind: 'Eviction', metadata: { name: 'evicted', ...IN_DEFAULT } }
+  await machine.admin.post(Pod, 'evicted', { ...IN_DEFAULT, subresource: 'eviction', body })
+  await Promise.all([machine.waitForDeletion('evicted'), ...['moved-1', 'hidden-1', 'deleted'].map(remove)])
+
+  const metadata = { name: 'moved', labels: { [SERVICE_NAME_LABEL]: 'moved' } }
+  const slice = { metadata, addressType: 'IPv4', endpoints: [{ addresses: ['10.99.8.2'] }] }
+  await machine.admin.create(EndpointSlice, slice as never, IN_DEFAULT)
+  const used = tempDir()
+  writeFileSync(join(used, 'rows'), 'other\n')
+  await interruptCopy('hidden-1')
+  await start('hidden-2', composeMetadata('hidden'), { '/db/data': used })
+  await remove('hidden-2')
+  assert.is(readFileSync(join(used, 'rows'), 'utf8'), 'other\n')
+}
+
+/** Leaves the record as a crash does during the copy into a volume. */
+async function interruptCopy(podName: string): Promise<void> {
+  const { store } = await takeOverExpiry()
+  for (const record of store.list().filter((each) => each.podName === podName))
+    await store.save({ ...record, volumes: record.volumes.map((volume) => ({ ...volume, movingTo: '/elsewhere' })) })
+  machine.startAgent()
+}
+
+async function keepsLeftBehindData(): Promise<void> {
+  await leaveDataBehind()
+  const { store, expire } = await takeOverExpiry()
+  const listWorkloads = () => listLeftBehind(store.list()).map(({ workload }) => workload)
+  for (const days of [1, 400]) await expire(days, true)
+  assert.equal(listWorkloads().sort(), [
+    'default/ReplicaSet/evicted',
+    'default/Service/hidden',
+    'default/Service/moved',
+  ])
+  const reported = listLeftBehind(store.list())
+  for (const { directory } of reported) assert.is(readFileSync(join(directory, 'rows'), 'utf8'), 'row\n')
+
+  const findDirectory = (name: string) => reported.find(({ workload }) => workload.endsWith(name))?.directory ?? ''
+  for (const name of ['evicted', 'hidden']) rmSync(findDirectory(name), { recursive: true })
+  await expire(0)
+  assert.equal(listWorkloads(), ['default/Service/moved'])
+  await machine.admin.delete(Service, 'moved', IN_DEFAULT)
+  for (const days of [0, 6]) await expire(days)
+  assert.equal([listWorkloads(), existsSync(findDirectory('moved'))], [[], true])
+  await expire(8)
+  assert.not(existsSync(findDirectory('moved')))
+  machine.startAgent()
+}
+
+async function expiresUnusedFiles(): Promise<void> {
+  await createService('stopped')
+  await start('stopped-1', composeMetadata('stopped'))
+  await exec('stopped-1', WRITE)
+  await remove('stopped-1')
+  const { store, expire, erasedEarly } = await takeOverExpiry()
+  const listKept = () => new Set(store.list().map(({ container }) => container))
+  for (const name of ['app', 'old', 'moved', 'hidden'])
+    await machine.admin.delete(Service, name, IN_DEFAULT).catch(ignoreApiError(404))
   const before = listKept()
   for (const days of [1, 7]) await expire(days)
   assert.equal(listKept(), before)
@@ -224,6 +308,7 @@ async function expiresUnusedFiles(): Promise<void> {
   await machine.admin.delete(Service, 'stopped', IN_DEFAULT)
   await expire(400)
   await expire(400, true)
+  assert.equal(erasedEarly, ['pod/default/stopped-1'])
   const { DockerRootDir } = await machine.dockerd.engine.docker.info()
   assert.equal([store.list(), readdirSync(join(DockerRootDir, 'flotilla-files'))], [[], []])
   machine.startAgent()
@@ -244,6 +329,7 @@ export function runContainerFilesSuite(options: DockerdOptions = {}): void {
   test('a VOLUME is stored in the volume that encloses it', storesInEnclosingVolume)
   test("an older agent's container keeps running, and an enclosing volume does not hide its data", hidesNoData)
   test('a VOLUME survives the removal of its container, as by the repair of its image', survivesLostContainer)
+  test('data that a workload has left behind is reported, and stays until it is given up', keepsLeftBehindData)
   test('unused files go after seven days or on a full disk, but not those of a stopped service', expiresUnusedFiles)
   test.run()
 }

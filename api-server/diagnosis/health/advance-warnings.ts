@@ -30,6 +30,7 @@ import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { findTopOwner } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { findExpiringCertificates } from './ingress.ts'
+import { findLeftBehindData } from './left-behind-data.ts'
 import { checkRecoveredImage, findRecoveredImages } from './recovered-images.ts'
 import { checkResize } from './resize.ts'
 import { isOfKind, toObjectRef, type Warning } from './result.ts'
@@ -56,6 +57,7 @@ export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
   return [
     ...found.filter(({ cause }) => !NOTICE_REASONS.includes(cause.reason)),
     ...findUnmountedDataProblems(pods, view),
+    ...Array.from(findLeftBehindData(view).values(), ({ subject, warning }) => toProblem(subject, warning)),
   ]
 }
 
@@ -89,6 +91,8 @@ export function explainAdvanceWarnings(object: PartialObject, assessment: Assess
   // The verdict of a claim already has its warning.
   const warnings = isOfKind(object, PersistentVolumeClaim) ? [] : checkObject(object, view)
   if (isOfKind(object, Pod)) warnings.push(...checkUnmountedData(object as Pod))
+  const leftBehind = findLeftBehindData(view).get(object.metadata.uid)
+  if (leftBehind) warnings.push(leftBehind.warning)
   if (warnings.length === 0) return assessment
   const because = [...assessment.because, ...warnings.map(({ reason, message }) => `${reason}: ${message}`)]
   const next = [...assessment.next, ...new Set(warnings.flatMap((warning) => warning.next ?? []))]

@@ -45,6 +45,12 @@ export function checkKeptData({ remove, moveVolumes }: DrainRequest, observed: O
 /** Such a pod stays during a drain, but a removal would end it, and the move of its claims would take it along. */
 export function checkUnmountedData(request: DrainRequest, { machine, pods = [] }: Observed): Incomplete | undefined {
   if (!isMachineReady(machine)) return undefined
+  const leftBehind = [...new Set(machine.status?.leftBehindData?.map(({ workload }) => workload))]
+  if (request.remove && leftBehind.length > 0)
+    return fail(
+      `${machine.metadata.name} has the only copy of data that ${abbreviateList(leftBehind, MAX_NAMED)} left behind. ` +
+        'Import or remove it, as "flotilla status" describes',
+    )
   const hasClaim = ({ spec }: Readonly<Pod>) => spec.volumes?.some((volume) => volume.persistentVolumeClaim)
   const names = pods
     .filter((pod) => isActive(pod) && findUnmountedData(pod) && controllerKind(pod) !== 'DaemonSet' && !isMirror(pod))

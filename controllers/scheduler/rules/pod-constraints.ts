@@ -18,7 +18,7 @@ export interface PodConstraints {
   /** The pod's template, as a Machine's `status.preparedTemplates` would list it. */
   readonly template?: string
   /** The pod's workload, as a Machine's `status.containerFiles` would list it. */
-  readonly succession?: string
+  readonly succession?: Succession
   /** Higher priorities are scheduled first. */
   readonly priority?: number
 }
@@ -86,4 +86,10 @@ export interface SpreadTerm extends PodSelector {
   readonly minDomains: number
   readonly isRequired: boolean
   readonly matchesSelf: boolean
+}
+
+/** See lib/workloads/container-files.ts. */
+export interface Succession {
+  readonly key: string
+  readonly replicaKey: string
 }

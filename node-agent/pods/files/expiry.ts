@@ -1,13 +1,14 @@
 /** Retires the files that no pod will use again, and erases them after seven days, or earlier if the disk fills. */
 import { existsSync } from 'node:fs'
-import { statfs } from 'node:fs/promises'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { UNDO_PERIOD_MS } from '../../../crds/machine/deleted-claims.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { successionKey } from '../../../lib/workloads/container-files.ts'
+import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
 import { isActive, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { ErasureCause } from '../../data-copies/erase.ts'
+import { giveUp, leaveBehind, listLeftVolumes, wasDisplaced } from './left-behind.ts'
 import { belongsTo, hasEndpoints, readOwner } from './owners.ts'
 import { type FilesRecord, type FilesStore, filesDirectory, volumeDirectory } from './store.ts'
 import { hasWrittenFiles } from './trees.ts'
@@ -17,8 +18,9 @@ export interface ExpiryHost {
   readonly client: ApiClient
   readonly listPods: () => readonly Readonly<Pod>[]
   /** Reports to the operator. */
-  readonly notify: (type: 'Normal' | 'Warning', reason: string, message: string) => void
-  readonly isDiskLow: (directory: string) => Promise<boolean>
+  readonly notify: (reason: string, message: string) => void
+  readonly noteEarlyErasure: (owner: string) => void
+  readonly isDiskFilling: (directory: string) => Promise<boolean>
   readonly signal: AbortSignal
 }
 
@@ -26,14 +28,6 @@ export interface ExpiryHost {
 const REPLICA_HANDOVER_MS = 60_000
 /** The time to delete a workload, and to create it again with a volume. */
 const WORKLOAD_HANDOVER_MS = 3_600_000
-/** Above the threshold at which the disk is reported, and below that at which unused images are removed. */
-const LOW_SPACE = { fraction: 0.12, bytes: 120 * 2 ** 30 }
-
-export async function isDiskLow(directory: string): Promise<boolean> {
-  const { blocks, bavail, bsize, files, ffree } = await statfs(directory)
-  const minBytes = Math.min(LOW_SPACE.fraction * blocks * bsize, LOW_SPACE.bytes)
-  return bavail * bsize < minBytes || ffree < LOW_SPACE.fraction * files
-}
 
 export async function hasVolumeData(record: FilesRecord): Promise<boolean> {
   for (const volume of record.volumes)
@@ -46,6 +40,7 @@ export async function expireFiles(host: ExpiryHost, nowMs: number): Promise<void
   const { store } = host
   const errors: unknown[] = []
   const onError = (error: unknown): void => void errors.push(error)
+  for (const record of store.list()) await reviewLeftBehind(record, host, nowMs).catch(onError)
   const oldestFirst = store.list().toSorted((a, b) => unusedSince(a) - unusedSince(b))
   for (const { id } of oldestFirst) await eraseIfDue(id, host, nowMs).catch(onError)
   for (const record of store.list()) await retireIfAbandoned(record, host, nowMs).catch(onError)
@@ -62,14 +57,14 @@ function describeFiles({ container, namespace, podName }: FilesRecord): string {
 }
 
 async function eraseIfDue(id: string, host: ExpiryHost, nowMs: number): Promise<void> {
-  const { store, notify } = host
+  const { store } = host
   const record = store.get(id)
   if (record === undefined) return
   const directory = filesDirectory(record)
   const findCause = async (sinceMs: number): Promise<ErasureCause | undefined> => {
     if (nowMs - sinceMs >= UNDO_PERIOD_MS) return 'Expired'
-    if (!existsSync(directory) || !(await host.isDiskLow(directory))) return undefined
-    notify('Warning', 'ContainerFilesErased', `the disk is filling up, so ${describeFiles(record)} are erased early`)
+    if (!existsSync(directory) || !(await host.isDiskFilling(directory))) return undefined
+    host.noteEarlyErasure(`pod/${record.namespace}/${record.podName}`)
     return 'DiskLow'
   }
   await store.exclusively(record, async () => {
@@ -77,8 +72,9 @@ async function eraseIfDue(id: string, host: ExpiryHost, nowMs: number): Promise<
     const cause = isUnused(record, host) ? await findCause(record.retiredAtMs ?? nowMs) : undefined
     if (cause) return store.remove(record, cause)
     let { volumes } = record
-    for (const { path, unusedSinceMs } of record.volumes) {
-      const volumeCause = unusedSinceMs === undefined ? undefined : await findCause(unusedSinceMs)
+    for (const { path, unusedSinceMs, leftBehindAtMs } of record.volumes) {
+      if (unusedSinceMs === undefined || leftBehindAtMs !== undefined) continue
+      const volumeCause = await findCause(unusedSinceMs)
       if (volumeCause === undefined) continue
       await store.erase(volumeDirectory(record, path), volumeCause)
       volumes = volumes.filter((volume) => volume.path !== path)
@@ -88,11 +84,30 @@ async function eraseIfDue(id: string, host: ExpiryHost, nowMs: number): Promise<
 }
 
 /** Includes a finished pod whose containers were removed for space, because it may be the one that filled the disk. */
-function isUnused(record: FilesRecord, { listPods }: ExpiryHost): boolean {
-  const { retiredAtMs, releasedAtMs, serviceName, holder, podUid } = record
+function isUnused(record: FilesRecord, host: ExpiryHost): boolean {
+  const { retiredAtMs, releasedAtMs, serviceName, holder } = record
+  if (listLeftVolumes(record).length > 0) return false
   if (serviceName !== undefined) return retiredAtMs !== undefined
   if (releasedAtMs !== undefined) return true
-  return holder === undefined && listPods().some((pod) => uidOf(pod) === podUid && isTerminal(pod))
+  return holder === undefined && findFinishedPod(record, host) !== undefined
+}
+
+function findFinishedPod({ podUid }: FilesRecord, { listPods }: ExpiryHost): Readonly<Pod> | undefined {
+  return listPods().find((pod) => uidOf(pod) === podUid && isTerminal(pod))
+}
+
+async function reviewLeftBehind(record: FilesRecord, host: ExpiryHost, nowMs: number): Promise<void> {
+  const { store, client, signal } = host
+  const finishedPod = record.retiredAtMs === undefined ? findFinishedPod(record, host) : undefined
+  const isDisplaced = finishedPod !== undefined && wasDisplaced(record, finishedPod)
+  if (!isDisplaced && listLeftVolumes(record).length === 0) return
+  const isOwnerGone = !belongsTo(record, await readOwner(client, record, signal))
+  await store.exclusively(record, async () => {
+    if (store.get(record.id) !== record) return
+    const marked = isDisplaced && !isOwnerGone ? await leaveBehind(record, nowMs) : record
+    const reviewed = await giveUp(marked, isOwnerGone, nowMs)
+    if (reviewed !== record) await store.save(reviewed)
+  })
 }
 
 async function retireIfAbandoned(record: FilesRecord, host: ExpiryHost, nowMs: number): Promise<void> {
@@ -101,21 +116,24 @@ async function retireIfAbandoned(record: FilesRecord, host: ExpiryHost, nowMs: n
   if (cause === undefined) return
   await store.exclusively(record, async () => {
     if (store.get(record.id) !== record) return
-    await store.save({ ...record, retiredAtMs: nowMs })
-    if (!(await hasVolumeData(record))) return
-    const kept = `${describeFiles(record)} stay in ${filesDirectory(record)} for seven days`
-    if (cause === 'Removed') notify('Normal', 'ContainerFilesKept', kept)
-    else notify('Warning', 'ContainerFilesLeftBehind', `its service runs without them, so ${kept}`)
+    const marked = cause === 'Replaced' ? await leaveBehind(record, nowMs) : record
+    await store.save({ ...marked, retiredAtMs: nowMs })
+    if (listLeftVolumes(marked).length === 0 && (await hasVolumeData(record)))
+      notify('ContainerFilesKept', `${describeFiles(record)} stay in ${filesDirectory(record)} for seven days`)
   })
 }
 
 /** A stopped Compose service keeps its files for as long as it exists, unless it has started without them. */
 async function findAbandonment(
   record: FilesRecord,
-  { store, client, listPods, signal }: ExpiryHost,
+  host: ExpiryHost,
   nowMs: number,
 ): Promise<'Removed' | 'Replaced' | undefined> {
-  const { releasedAtMs, serviceName, key, container } = record
+  const { store, client, listPods, signal } = host
+  const { serviceName, key, container } = record
+  // A pod that the agent has evicted stays on the machine, while its service starts on another.
+  const eviction = serviceName === undefined ? undefined : findDisruptionTarget(findFinishedPod(record, host)?.status)
+  const releasedAtMs = record.releasedAtMs ?? (eviction && Date.parse(eviction.lastTransitionTime ?? ''))
   const handoverMs = serviceName === undefined ? WORKLOAD_HANDOVER_MS : REPLICA_HANDOVER_MS
   if (releasedAtMs === undefined || nowMs - releasedAtMs < handoverMs) return undefined
   if (serviceName === undefined || !belongsTo(record, await readOwner(client, record, signal))) return 'Removed'

@@ -13,12 +13,13 @@ import { listIfExists } from '../../../lib/os/files.ts'
 import { DeadlineError } from '../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { findComposeService, successionKey } from '../../../lib/workloads/container-files.ts'
-import { uidOf } from '../../bound-objects.ts'
+import { controllerKind } from '../../../lib/workloads/owner-references.ts'
+import { isStaticUid, uidOf } from '../../bound-objects.ts'
 import { call, type Engine, type EngineContainer, EngineUnavailableError, LABEL } from '../engine.ts'
 import { attemptOf, type ObservedPod } from '../observed-pod.ts'
 import { findWritableLayer, readStorage } from './layers.ts'
 import { type FilesRecord, type FilesStore, layerDirectory, volumeDirectory } from './store.ts'
-import { moveTree, removeCopy } from './trees.ts'
+import { moveTree, removeTree } from './trees.ts'
 
 export interface HandoverHost {
   readonly engine: Engine
@@ -49,9 +50,12 @@ export function hasFilesToKeep(pod: Readonly<Pod> | undefined, run: EngineContai
   return run.anonymousVolumes !== undefined || layerKeyOf(pod, run) !== undefined
 }
 
-export function describePod(pod: Readonly<Pod>): Pick<FilesRecord, 'podUid' | 'podName' | 'podCreatedAt'> {
+export function describePod(
+  pod: Readonly<Pod>,
+): Pick<FilesRecord, 'podUid' | 'podName' | 'podCreatedAt' | 'hasController'> {
   const { name, creationTimestamp } = pod.metadata
-  return { podUid: uidOf(pod), podName: name, podCreatedAt: creationTimestamp ?? undefined }
+  const hasController = controllerKind(pod) !== undefined && !isStaticUid(uidOf(pod))
+  return { podUid: uidOf(pod), podName: name, podCreatedAt: creationTimestamp ?? undefined, hasController }
 }
 
 /** `pod` is undefined if the API no longer has it. */
@@ -88,7 +92,7 @@ export async function give(before: FilesRecord, run: EngineContainer, host: Hand
   const record = await store.save({ ...free, layerKey, attempt: attemptOf(run), holder: holderOf(run) })
   if (!existsSync(layer)) return record
   const upper = await findWritableLayer(engine, run.id)
-  await removeCopy(upper)
+  await removeTree(upper)
   await moveTree(layer, upper)
   return record
 }
@@ -109,8 +113,9 @@ export async function collect(before: FilesRecord, host: HandoverHost): Promise<
     if (run === undefined) await call(() => engine.docker.getVolume(name).remove()).catch(() => undefined)
   }
   if (run) await collectLayer(record, run, host)
+  const marks = new Map(record.holder.volumes.map(({ path, leftBehindAtMs }) => [path, leftBehindAtMs]))
   const collected = anonymous
-    .map(({ path, createdAt, startedAt }) => ({ path, createdAt, startedAt }))
+    .map(({ path, createdAt, startedAt }) => ({ path, createdAt, startedAt, leftBehindAtMs: marks.get(path) }))
     .filter(({ path }) => existsSync(volumeDirectory(record, path)))
   const others = record.volumes.filter(({ path }) => !collected.some((volume) => volume.path === path))
   return store.save({ ...record, holder: undefined, volumes: [...others, ...collected] })
@@ -144,7 +149,7 @@ async function collectLayer(record: FilesRecord, run: EngineContainer, host: Han
 }
 
 /** The purpose of such an eviction is to free the layer. */
-function wasEvictedForDisk(pod: Readonly<Pod> | undefined): boolean {
+export function wasEvictedForDisk(pod: Readonly<Pod> | undefined): boolean {
   return pod?.status?.reason === 'Evicted' && !pod.status.message?.includes('resource: memory')
 }
 

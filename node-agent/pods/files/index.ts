@@ -10,14 +10,19 @@ import { DONE, type Result } from '../../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../../lib/controller/events.ts'
 import { runLoop } from '../../../lib/controller/loop.ts'
 import { uidOf } from '../../bound-objects.ts'
+import type { EarlyErasures } from '../../data-copies/early-erasures.ts'
+import { isDiskFilling } from '../../data-copies/undo-periods.ts'
+import type { SubsystemState } from '../../machine/subsystem-state.ts'
 import { createWarnOnce } from '../../warn-once.ts'
 import type { Engine, EngineContainer } from '../engine.ts'
 import type { PodManager } from '../known-pods.ts'
 import { hasStarted, type ObservedPod } from '../observed-pod.ts'
 import type { PodContainer } from '../plan.ts'
 import type { KeptVolumes } from '../volumes/image-volumes.ts'
-import { type ExpiryHost, expireFiles, hasVolumeData, isDiskLow } from './expiry.ts'
+import { type ExpiryHost, expireFiles, hasVolumeData } from './expiry.ts'
 import { collect } from './handover.ts'
+import { type CountEndpoints, listKeys } from './keys.ts'
+import { leaveBehind, listLeftBehind, wasDisplaced } from './left-behind.ts'
 import { attach, prepare, track } from './runs.ts'
 import { type FilesRecord, type FilesStore, openFilesStore } from './store.ts'
 import type { SuccessionHost } from './succession.ts'
@@ -31,8 +36,11 @@ export interface FilesOptions {
   readonly events: Pick<EventRecorder, 'record'>
   /** Called when the unmounted data of a pod changes. */
   readonly onChange: () => void
-  /** Reports the Machine's `status.containerFiles`. */
-  readonly onContainerFiles?: ((keys: readonly string[]) => void) | undefined
+  /** Reports these fields of the Machine's status. */
+  readonly onContainerFiles?: ((fields: SubsystemState['containerFiles']) => void) | undefined
+  readonly copies?: Pick<EarlyErasures, 'noteEarlyErasure'> | undefined
+  readonly services: { readonly countEndpoints?: CountEndpoints }
+  readonly evictionHard?: string | undefined
   readonly log: Logger
 }
 
@@ -62,18 +70,20 @@ export interface FileKeeper {
 interface State {
   readonly store: FilesStore
   observed: ReadonlyMap<string, ObservedPod>
-  messages: ReadonlyMap<string, string>
+  readonly messages: Map<string, string>
 }
 
 const SCAN_MS = 5_000
 /** Searching large volumes that have only the image's files takes at most this share of the time. */
 const SCAN_DUTY_CYCLE = 0.02
 const EXPIRY_MS = 30_000
-const MAX_REPORTED_KEYS = 500
 
 export async function openContainerFiles(options: FilesOptions): Promise<ContainerFiles> {
-  const { dataDir, onContainerFiles, log } = options
-  const report = (): void => onContainerFiles?.(listKeys(store))
+  const { dataDir, pods, services, onContainerFiles, log } = options
+  const report = (): void => {
+    const containerFiles = listKeys(store.list(), pods.list(), services.countEndpoints ?? (() => 0))
+    onContainerFiles?.({ containerFiles, leftBehindData: listLeftBehind(store.list()) })
+  }
   const store = await openFilesStore(dataDir, log, report)
   report()
   const state: State = { store, observed: new Map(), messages: new Map() }
@@ -85,7 +95,7 @@ export async function openContainerFiles(options: FilesOptions): Promise<Contain
   return {
     run: async (signal) => {
       await Promise.all([
-        repeat(() => scan(state, options), "failed to search the images' volumes for data", signal),
+        repeat(() => scan(state, options).finally(report), "failed to search the images' volumes for data", signal),
         repeat(() => expire(state, options, signal), "failed to expire containers' files", signal),
       ])
     },
@@ -93,47 +103,58 @@ export async function openContainerFiles(options: FilesOptions): Promise<Contain
   }
 }
 
-function listKeys(store: FilesStore): string[] {
-  const wanted = store.list().filter(({ retiredAtMs }) => retiredAtMs === undefined)
-  const servicesFirst = wanted.toSorted((a, b) => Number(!a.serviceName) - Number(!b.serviceName))
-  return [...new Set(servicesFirst.flatMap(({ key }) => key ?? []))].slice(0, MAX_REPORTED_KEYS).sort()
+/** Updates the message of the pod's condition. */
+async function examine(pod: Readonly<Pod>, state: State, { onChange }: FilesOptions): Promise<void> {
+  const message = await findUnmountedDataMessage(pod, state.store)
+  if (message === state.messages.get(uidOf(pod))) return
+  state.messages.set(uidOf(pod), message)
+  onChange()
 }
 
-async function scan(state: State, { pods, onChange }: FilesOptions): Promise<Result> {
+async function scan(state: State, options: FilesOptions): Promise<Result> {
   const startedMs = performance.now()
-  const messages = new Map<string, string>()
+  const pods = options.pods.list()
+  const uids = new Set(pods.map(uidOf))
+  for (const uid of state.messages.keys()) if (!uids.has(uid)) state.messages.delete(uid)
   // Until Docker has answered, a container of an older agent has no record.
-  for (const pod of pods.list().filter((one) => state.observed.has(uidOf(one))))
-    messages.set(uidOf(pod), await findUnmountedDataMessage(pod, state.store))
-  const hasChanged = [...messages].some(([uid, message]) => message !== state.messages.get(uid))
-  state.messages = messages
-  if (hasChanged) onChange()
+  for (const pod of pods.filter((one) => state.observed.has(uidOf(one)))) await examine(pod, state, options)
   return { requeueAfterMs: Math.max(SCAN_MS, (performance.now() - startedMs) / SCAN_DUTY_CYCLE) }
 }
 
 async function expire(state: State, options: FilesOptions, signal: AbortSignal): Promise<Result> {
-  const { client, pods, events, machineName, log } = options
+  const { client, pods, events, machineName, copies, evictionHard, log } = options
   const { store } = state
   if (!pods.hasSynced()) return DONE
   // An older agent removes a pod without releasing its files.
   const present = new Set([...pods.list().map(uidOf), ...pods.checkpointedUids(), ...state.observed.keys()])
   for (const record of store.list().filter(({ podUid }) => !present.has(podUid)))
     await store.exclusively(record, async () => {
-      if (store.get(record.id) === record && record.releasedAtMs === undefined) await markReleased(record, store)
+      if (store.get(record.id) === record && record.releasedAtMs === undefined)
+        await markReleased(record, undefined, store)
     })
-  const notify: ExpiryHost['notify'] = (type, reason, message) => {
+  const notify: ExpiryHost['notify'] = (reason, message) => {
     log.info(message)
     const machine = { apiVersion: Machine.apiVersion, kind: Machine.kind, metadata: { name: machineName } }
-    events.record(machine, { type, reason, message })
+    events.record(machine, { type: 'Normal', reason, message })
   }
-  await expireFiles({ store, client, listPods: pods.list, notify, isDiskLow, signal }, Date.now())
+  const host: ExpiryHost = {
+    store,
+    client,
+    listPods: pods.list,
+    notify,
+    noteEarlyErasure: (owner) => copies?.noteEarlyErasure(owner),
+    isDiskFilling: (directory) => isDiskFilling(directory, evictionHard),
+    signal,
+  }
+  await expireFiles(host, Date.now())
   return DONE
 }
 
-async function markReleased(record: FilesRecord, store: FilesStore): Promise<void> {
+async function markReleased(record: FilesRecord, pod: Readonly<Pod> | undefined, store: FilesStore): Promise<void> {
   const nowMs = Date.now()
   if (record.serviceName === undefined && !(await hasVolumeData(record))) return store.remove(record, 'Empty')
-  await store.save({ ...record, releasedAtMs: nowMs, ...(record.key === undefined && { retiredAtMs: nowMs }) })
+  const marked = wasDisplaced(record, pod) ? await leaveBehind(record, nowMs) : record
+  await store.save({ ...marked, releasedAtMs: nowMs, ...(record.key === undefined && { retiredAtMs: nowMs }) })
 }
 
 function createKeeper(state: State, options: FilesOptions, engine: Engine, signal: AbortSignal): FileKeeper {
@@ -174,7 +195,12 @@ function createKeeper(state: State, options: FilesOptions, engine: Engine, signa
       trackListed(podUids)
     },
     prepare: (pod, container, attempt) => prepare(pod, container, attempt, host),
-    attach: (pod, id, hasImageVolumes) => attach(pod, id, hasImageVolumes, host),
+    attach: async (pod, id, hasImageVolumes) => {
+      await attach(pod, id, hasImageVolumes, host)
+      // Inherited data is reported before the pod is ready, because an update or a drain may follow at once.
+      const hasKeptVolumes = store.list().some(({ holder, volumes }) => holder?.id === id && volumes.length > 0)
+      if (hasKeptVolumes) await examine(pod, state, options)
+    },
     detach: async (id) => {
       const allRuns = [...state.observed.values()].flatMap(({ containers }) => [...containers.values()])
       const latest = allRuns.find((runs) => runs.some((run) => run.id === id))?.find(hasStarted)
@@ -184,7 +210,7 @@ function createKeeper(state: State, options: FilesOptions, engine: Engine, signa
     },
     release: async (uid) => {
       const isUsed = ({ podUid, releasedAtMs }: FilesRecord) => podUid === uid && releasedAtMs === undefined
-      const release = async (record: FilesRecord) => markReleased(await collect(record, host), store)
+      const release = async (record: FilesRecord) => markReleased(await collect(record, host), findPod(uid), store)
       for (const record of store.list().filter(isUsed))
         await update(record, store, (current) => isUsed(current) && release(current))
     },

@@ -74,13 +74,18 @@ function openDirectory(record: FilesRecord, volume: KeptVolume, { store }: Succe
   return {
     path,
     directory,
-    wasMoving: volume.isMoving === true,
+    movingTo: volume.movingTo,
     hasData: async () => isUsed && (await hasWrittenFiles(directory, volume)),
-    beginMove: () => change({ isMoving: true }),
+    beginMove: (movingTo) => change({ movingTo }),
     setUsed: async (isNowUsed) => {
-      if (isNowUsed === isUsed && !volume.isMoving) return
-      await change({ isMoving: undefined, unusedSinceMs: isNowUsed ? undefined : Date.now() })
+      if (isNowUsed === isUsed && volume.movingTo === undefined) return
+      const unusedSinceMs = isNowUsed ? undefined : Date.now()
+      await change({ movingTo: undefined, leftBehindAtMs: undefined, unusedSinceMs })
       isUsed = isNowUsed
+    },
+    leaveBehind: async () => {
+      await change({ movingTo: undefined, leftBehindAtMs: Date.now(), unusedSinceMs: Date.now() })
+      isUsed = false
     },
   }
 }

@@ -20,12 +20,19 @@ const KeptVolume = z.object({
   /** When the first container that had the volume was created, and started. Older files are the image's. */
   createdAt: z.string(),
   startedAt: z.string().optional(),
-  /** A copy into one of the pod's volumes has begun. */
-  isMoving: z.boolean().optional(),
+  /** The directory of one of the pod's volumes into which a copy has begun. */
+  movingTo: z.string().optional(),
   /** Since when no container mounts it. */
   unusedSinceMs: z.number().optional(),
+  /** Since when its workload has gone on without its data. See left-behind.ts. */
+  leftBehindAtMs: z.number().optional(),
 })
 export type KeptVolume = z.output<typeof KeptVolume>
+
+export interface StoredVolume extends KeptVolume {
+  /** On the machine. */
+  readonly source: string
+}
 
 const FilesRecord = z.object({
   id: z.uuid(),
@@ -41,6 +48,7 @@ const FilesRecord = z.object({
   podUid: z.string(),
   podName: z.string(),
   podCreatedAt: z.string().optional(),
+  hasController: z.boolean().optional(),
   /** The pods that have handed the files over, and may still be on the machine. */
   earlierPodUids: z.array(z.string()),
   /** The pod's latest run that the record covers; -1 before the first. */
@@ -95,6 +103,12 @@ export function layerDirectory(record: FilesRecord): string {
 export function volumeDirectory(record: FilesRecord, path: string): string {
   const digest = createHash('sha256').update(path).digest('hex').slice(0, 12)
   return join(filesDirectory(record), `volume${path.replace(/\W/g, '-').slice(0, 100)}-${digest}`)
+}
+
+/** The kept directories, and the anonymous volumes that the holder still has. */
+export function listVolumes(record: FilesRecord): StoredVolume[] {
+  const kept = record.volumes.map((volume) => ({ ...volume, source: volumeDirectory(record, volume.path) }))
+  return [...kept, ...(record.holder?.volumes ?? [])]
 }
 
 /** The files of an unreadable record are left alone. */

@@ -16,8 +16,9 @@ import { isPersistent, type PodContainer } from '../plan.ts'
 import { ContainerError } from '../start-failure.ts'
 import { targetOf } from '../volumes/mount-paths.ts'
 import { collect, describePod, findServiceName, type HandoverHost } from './handover.ts'
+import { takeBack } from './left-behind.ts'
 import { belongsTo, readOwner } from './owners.ts'
-import type { FilesRecord } from './store.ts'
+import { type FilesRecord, listVolumes } from './store.ts'
 
 export interface SuccessionHost extends HandoverHost {
   readonly client: ApiClient
@@ -70,7 +71,7 @@ async function takeOver(
   const available = newestFirst.filter((record) => isAvailable(record, host))
   const chosen = available.find(({ podName }) => podName === pod.metadata.name) ?? available[0]
   if (chosen === undefined) return newestFirst[0]
-  const record = await collect(chosen, host)
+  const record = takeBack(await collect(chosen, host))
   const earlierPodUids = [...record.earlierPodUids, record.podUid].filter((uid) => host.findObserved(uid))
   await host.store.save({ ...record, ...describePod(pod), earlierPodUids, attempt: -1, releasedAtMs: undefined })
   return undefined
@@ -91,9 +92,9 @@ function isAvailable({ podUid, container, releasedAtMs }: FilesRecord, host: Suc
   return pod !== undefined && isTerminal(pod) && !host.findObserved(podUid)?.containers.get(container)?.some(isRunning)
 }
 
-function listVolumePaths({ volumes, holder }: FilesRecord): string[] {
-  const used = volumes.filter(({ unusedSinceMs }) => unusedSinceMs === undefined)
-  return [...used, ...(holder?.volumes ?? [])].map(({ path }) => path)
+function listVolumePaths(record: FilesRecord): string[] {
+  const used = listVolumes(record).filter(({ unusedSinceMs }) => unusedSinceMs === undefined)
+  return used.map(({ path }) => path)
 }
 
 function isUseful(record: FilesRecord, { spec }: Readonly<Pod>, { volumeMounts = [] }: PodContainer): boolean {

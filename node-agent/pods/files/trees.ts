@@ -47,7 +47,7 @@ export async function moveTree(source: string, destination: string): Promise<voi
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EXDEV') throw error
     const draft = `${destination}.draft`
-    await removeCopy(draft)
+    await removeTree(draft)
     await copyTree(source, draft)
     await syncFileSystem(draft)
     await rename(draft, destination)
@@ -59,12 +59,12 @@ export async function moveTree(source: string, destination: string): Promise<voi
 }
 
 /** For files that also exist elsewhere, or in an image. */
-export function removeCopy(directory: string): Promise<void> {
+export function removeTree(directory: string): Promise<void> {
   return rm(directory, { recursive: true, force: true })
 }
 
 /** Renames it first, so that a crash cannot leave a part that passes for the whole. */
-export async function discardTree(directory: string, erase = removeCopy): Promise<void> {
+export async function discardTree(directory: string, erase = removeTree): Promise<void> {
   const discarded = `${directory}.discarded`
   if (existsSync(discarded)) await erase(discarded)
   if (!existsSync(directory)) return

@@ -7,7 +7,7 @@ import { abbreviateList } from '../../../lib/util/text.ts'
 import { findComposeService, successionKey } from '../../../lib/workloads/container-files.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { isSidecar } from '../plan.ts'
-import { type FilesStore, volumeDirectory } from './store.ts'
+import { type FilesRecord, type FilesStore, listVolumes, type StoredVolume } from './store.ts'
 import { hasWrittenFiles } from './trees.ts'
 
 /** The Filesystem Hierarchy Standard declares their contents disposable. */
@@ -18,6 +18,16 @@ export function isTemporaryPath(path: string): boolean {
   return TEMPORARY.some((directory) => isWithin(path, directory))
 }
 
+/** The volumes that the last container has used, and that have data. */
+export async function listUnmountedData(record: FilesRecord): Promise<StoredVolume[]> {
+  const used = listVolumes(record).filter(
+    ({ path, unusedSinceMs }) => unusedSinceMs === undefined && !isTemporaryPath(path),
+  )
+  const written: StoredVolume[] = []
+  for (const volume of used) if (await hasWrittenFiles(volume.source, volume)) written.push(volume)
+  return written
+}
+
 /** The message of the pod's condition, or '' if there is no such data. The files of tasks are not expected to last. */
 export async function findUnmountedDataMessage(pod: Readonly<Pod>, store: FilesStore): Promise<string> {
   if (successionKey(pod) === undefined) return ''
@@ -26,11 +36,7 @@ export async function findUnmountedDataMessage(pod: Readonly<Pod>, store: FilesS
   for (const { name } of [...containers, ...initContainers.filter(isSidecar)]) {
     const record = store.find(uidOf(pod), name)
     if (record === undefined) continue
-    const mounted = record.volumes.filter(({ unusedSinceMs }) => unusedSinceMs === undefined)
-    const kept = mounted.map((volume) => ({ ...volume, source: volumeDirectory(record, volume.path) }))
-    const paths: string[] = []
-    for (const volume of [...kept, ...(record.holder?.volumes ?? [])])
-      if (!isTemporaryPath(volume.path) && (await hasWrittenFiles(volume.source, volume))) paths.push(volume.path)
+    const paths = (await listUnmountedData(record)).map(({ path }) => path)
     if (paths.length > 0) messages.push(describeUnmounted(pod, name, paths.sort(), 'has data in'))
   }
   return messages.join('. ')

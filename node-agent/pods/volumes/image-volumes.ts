@@ -32,13 +32,15 @@ import type { VolumeHost } from './types/volume-type.ts'
 export interface KeptDirectory {
   readonly path: string
   readonly directory: string
-  /** A copy into a volume was interrupted. */
-  readonly wasMoving: boolean
+  /** The ID of the place into which a copy was interrupted. */
+  readonly movingTo: string | undefined
   /** Whether the last container used it, and it has more than the image's files. */
   hasData(): Promise<boolean>
-  beginMove(): Promise<void>
+  beginMove(placeId: string): Promise<void>
   /** An unused directory expires. Until then, a rollback finds it as it was. */
   setUsed(isUsed: boolean): Promise<void>
+  /** Makes it unused, but it is reported instead of expiring. */
+  leaveBehind(): Promise<void>
 }
 
 export type KeptVolumes = readonly KeptDirectory[]
@@ -52,6 +54,8 @@ export interface ImageVolumesRequest extends FillRequest {
 
 /** A directory of one of the pod's volumes. */
 interface Place {
+  /** The same for every pod that mounts the directory in this way. */
+  readonly id: string
   /** In the container. */
   readonly path: string
   readonly outer: VolumeMount
@@ -100,7 +104,10 @@ async function findPlace(path: string, request: ImageVolumesRequest, host: Volum
   if (!isPersistent(volume) && !lastsWithPod(volume, outer, request)) return undefined
   const isDockerVolume = outer.root === undefined && isInMemory(volume)
   const source = isDockerVolume ? await memoryPath(host.engine, pod, volume) : outer.settings.Source
-  return { path, outer, source, subPath: posix.relative(outer.settings.Target, path) }
+  const subPath = posix.relative(outer.settings.Target, path)
+  const { name, persistentVolumeClaim, hostPath, nfs } = volume
+  const origin = persistentVolumeClaim?.claimName ?? hostPath?.path ?? (nfs ? `${nfs.server}:${nfs.path}` : name)
+  return { id: posix.join(origin, outer.subPath, subPath), path, outer, source, subPath }
 }
 
 /** The files of a Compose service outlast its pod, and Docker's own tmpfs is emptied at each start. */
@@ -139,22 +146,25 @@ async function mountInVolume(
 
 /** For a path that the user has mounted, or that the image no longer declares. */
 async function handOver(kept: KeptDirectory, request: ImageVolumesRequest, host: VolumeHost): Promise<void> {
-  if (await kept.hasData()) {
-    const place = await findPlace(kept.path, request, host)
-    const isCopied = place && (await copyData(kept, place, request).catch(failAt(place)))
-    const message =
-      `container "${request.container.name}" no longer uses the data of the image's VOLUME ${kept.path}, because no ` +
-      `empty volume is mounted there; it stays in ${kept.directory} for seven days`
-    if (!isCopied) warn(request, 'ImageVolumeReplaced', message)
-  }
-  await kept.setUsed(false)
+  const { pod, container, mounts } = request
+  if (!(await kept.hasData())) return kept.setUsed(false)
+  const place = await findPlace(kept.path, request, host)
+  if (place && (await copyData(kept, place, request).catch(failAt(place)))) return kept.setUsed(false)
+  // With a mount that does not last, the user has declared the files disposable.
+  const isScratch = place === undefined && mounts.some(({ settings }) => isWithin(kept.path, settings.Target))
+  const isDisposable = isScratch || isTemporaryPath(kept.path) || successionKey(pod) === undefined
+  const message =
+    `container "${container.name}" no longer uses the data of the image's VOLUME ${kept.path}, because no empty ` +
+    `volume is mounted there; it stays in ${kept.directory}${isDisposable ? ' for seven days' : ''}`
+  warn(request, 'ImageVolumeReplaced', message)
+  await (isDisposable ? kept.setUsed(false) : kept.leaveBehind())
 }
 
 /** Resolves with false unless the place is empty. */
 function copyData(kept: KeptDirectory, place: Place, request: ImageVolumesRequest): Promise<boolean> {
   return withDirectory(place, request, async (target) => {
-    if (!kept.wasMoving && !(await isEmptyDirectory(pathOf(target)))) return false
-    await kept.beginMove()
+    if (kept.movingTo !== place.id && !(await isEmptyDirectory(pathOf(target)))) return false
+    await kept.beginMove(place.id)
     const fillTarget = findFillTarget(place)
     const copy = (destination: string) => copyTree(kept.directory, destination).then(() => true)
     await (fillTarget ? fillIfEmpty(fillTarget, copy) : copyIntoShared(kept.directory, target))

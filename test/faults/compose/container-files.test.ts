@@ -4,6 +4,7 @@ import { copyFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { Lab, Machine } from '../../../bin/lab/index.ts'
+import { SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
 import { startUserDocker, writeFiles, writeProject } from '../../support/compose/compose.ts'
 import { COMPOSE_FLEET_REQUIREMENTS } from '../../support/compose/compose-fleet.ts'
@@ -195,6 +196,36 @@ step('the added volumes get the rows, which ends the problems', async () => {
   const found = (await Promise.all(hosts.map((host) => on(host, findFiles)))).join()
   for (const name of ['PG_VERSION', 'ibdata1', 'appendonlydir']) assert.match(found, name)
   for (const host of hosts) assert.is(await on(host, 'docker volume ls -q -f dangling=true'), '')
+})
+
+step('data that "kubectl drain" leaves behind is a problem, whose commands bring it back', async () => {
+  const volumes = {
+    postgres: [OLD_MOUNT, 'postgres-postgresql:/var/lib/postgresql'],
+    mariadb: ['mariadb-lib:/var/lib'],
+  }
+  writeComposeFile('2', volumes)
+  await flotilla('compose up -d --wait --pull never --allow-detach redis')
+  rows.delete('redis')
+  await addRows(['redis'])
+  await untilProblems(1)
+  const machine = /^redis (\w+)$/m.exec(await listMachines())?.[1]
+  await on(server, `kubectl drain ${machine} --pod-selector ${SERVICE_LABEL}=redis --delete-emptydir-data`)
+  const script = 'flotilla status -o json | grep -m 1 "VOLUME was left behind"'
+  const message = await untilSucceeds(
+    server,
+    'the problem',
+    `for i in $(seq 60); do ${script} && exit; sleep 2; done; false`,
+  )
+  const [restore = '', giveUp = ''] = Array.from(message.matchAll(/\\"flotilla ([^\\]+)/g), ([, command]) => command)
+  assert.match(await flotilla('status -n shop || true'), 'left behind')
+  await flotilla(`uncordon ${machine}`)
+
+  writeComposeFile('2', { ...volumes, redis: ['recovered:/data'] })
+  await flotilla('compose up -d --wait --pull never')
+  await flotilla(restore.replace('CLAIM', 'recovered'))
+  await addRows(['redis'])
+  await flotilla(giveUp)
+  await untilSucceeds(server, 'the end of the problem', `! ${script}`)
 })
 
 test.run()

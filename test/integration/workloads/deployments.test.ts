@@ -153,7 +153,7 @@ test("data in a VOLUME of a Compose service's new container does not stop the ol
   const spec = { replicas: 1, selector: { matchLabels: { app: 'surge' } }, template: template('surge', 'web:1') }
   await fleet.admin.create(Deployment, { metadata: { name: 'surge', ...metadata }, spec } as never, NAMESPACE)
   await rolledOut('surge')
-  await change('surge', { minReadySeconds: 3_600, template: template('surge', 'web:2') })
+  await change('surge', { minReadySeconds: 500, template: template('surge', 'web:2') })
   const findStarted = async (image: string) => {
     const { items } = await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: 'app=surge' })
     return items.find((pod) => pod.spec.containers[0]?.image === image && pod.status?.phase === 'Running')

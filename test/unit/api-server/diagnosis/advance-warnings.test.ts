@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { newAuthority } from '../../../../api-server/pki/authorities.ts'
 import { CA_EXPIRY_ANNOTATION, USER_TOKEN_TYPE } from '../../../../crds/access/user-token.ts'
-import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { manifest } from '../../../support/objects/workload-objects.ts'
-import { ago, assessFirst, condition, createTestDiagnoser, machine, READY, stored } from './fixtures.ts'
+import { ago, assessFirst, condition, createTestDiagnoser, LOST, machine, READY, stored } from './fixtures.ts'
 
 const test = suite('advance warnings')
 
@@ -24,6 +24,25 @@ test('each warning of a machine is a problem, until the failure replaces it', as
   assert.match(text, 'DiskSpaceLow')
   const full = machine({ conditions: [...conditions, condition('DiskPressure', 'True', 10)] })
   assert.equal(await findWarnings(full), ['KeyringExpiring'])
+})
+
+test("left-behind data is its workload's problem, which only its tenant and the operator see", async () => {
+  const data = { workload: 'default/Service/db', path: '/data', directory: '/kept/data', since: ago(60) }
+  const lost = machine({ ...LOST, leftBehindData: [data, { ...data, directory: '/kept/other' }] })
+  const service = stored(manifest('v1', 'Service', 'db', { spec: {} }), {})
+  const list = async (objects: ApiObject[], tenant?: string): Promise<string[]> => {
+    const [diagnoser, viewer] = createTestDiagnoser([lost, ...objects])
+    const canRead = (_: Kind, namespace?: string) => tenant === undefined || namespace === tenant
+    const { problems } = await diagnoser.fleet({ ...viewer, canRead })
+    return problems.filter(({ cause }) => cause.reason === 'ImageVolumeLeftBehind').map(({ object }) => object.name)
+  }
+  assert.equal([await list([service]), await list([service], 'default')], [['db'], ['db']])
+  assert.equal(await list([service], 'other'), [])
+  assert.equal([await list([]), await list([], 'default')], [['m1'], []])
+  const recreated = stored(manifest('v1', 'Namespace', 'default', {}), {}, { creationTimestamp: ago(10) })
+  assert.equal(await list([service, recreated], 'default'), [])
+  const { text } = await assessFirst([service, lost])
+  assert.match(text, /on m1 in .kept.data.*volume import.*rm -r .kept.data/)
 })
 
 test('a claim beyond its request is a problem', async () => {

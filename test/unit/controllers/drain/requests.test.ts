@@ -6,6 +6,7 @@ import type { CopyStatus, DataCopy } from '../../../../crds/machine/data-copy.ts
 import { withDrain } from '../../../../crds/machine/drain.ts'
 import type { DrainMove, DrainRequest, DrainStatus } from '../../../../crds/machine/drain-fields.ts'
 import { REQUESTED_BY, requestKey } from '../../../../crds/machine/drain-request.ts'
+import type { LeftBehindData } from '../../../../crds/machine/left-behind-data.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { TransferStatus, VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
 import { etcdMembers } from '../../../support/etcd/etcd-members.ts'
@@ -27,13 +28,14 @@ interface State {
   /** The Unit is inactive, and only its state is on that machine. */
   readonly isUnloaded?: boolean
   readonly copies?: readonly DataCopy[]
+  readonly leftBehindData?: LeftBehindData[]
   readonly other?: State
   /** See `etcdMembers`. */
   readonly members?: string
 }
 
 /** By default, the machine is drained and about to be deleted. */
-function buildMachine(name: string, { request, status, annotations = {} }: State): Machine {
+function buildMachine(name: string, { request, status, annotations = {}, leftBehindData }: State): Machine {
   const drain = { id: 'a', moveVolumes: true, remove: true, ...request }
   const base = machine(name, { spec: { unschedulable: true, taints: withDrain({}), drain } })
   const phaseTime = new Date(0).toISOString()
@@ -48,6 +50,7 @@ function buildMachine(name: string, { request, status, annotations = {} }: State
     ...base,
     metadata: { name, annotations },
     status: {
+      leftBehindData,
       conditions: [...(base.status?.conditions ?? []), drained],
       drain: { id: 'a', phase: 'Removing', message: 'deleting the Machine', phaseTime, ...status },
     },
@@ -96,6 +99,7 @@ const keeps = (kept: CopyStatus, current?: CopyStatus): State => ({
   copies: [keptCopy(kept), copyOn('m2', DB, current)],
 })
 const leftBehind = keeps({ reason: 'LeftBehind' })
+const leftBehindData = [{ workload: 'shop/Service/db', path: '/data', directory: '/kept', since: '' }]
 const incoming: TransferStatus = { phase: 'Copying', machineName: 'm1' }
 const accepted: State = { request: { etcdMember: '1' } }
 const unseen: State = { request: { id: 'b', etcdMember: '1' } }
@@ -118,6 +122,8 @@ const CASES: readonly (readonly [string, State, RegExp])[] = [
   ['a source whose target is lost may not', keeps({ reason: 'Moved' }, { state: 'Missing' }), /^Failed/],
   ['data that a restore has replaced may leave', keeps({ reason: 'Replaced', newerThanBackup: '2026' }), /^delete/],
   ['the state of a deleted Unit may leave', { copies: [keptCopy({ reason: 'OwnerDeleted' })] }, /^delete/],
+  ['the left-behind data of a VOLUME fails a removal', { leftBehindData }, /^Failed.*shop.Service.db/],
+  ['that does not fail a drain', { leftBehindData, request: { remove: false } }, /^Succeeded/],
   ['incoming data is awaited', { transfer: incoming }, /waiting for volumetransfer\/manual/],
   ['incoming data fails a removal without moves', { transfer: incoming, request: { moveVolumes: false } }, /^Failed/],
   ['a deleted transfer is not recreated', { ...moving('Started'), unitOn: 'm1' }, /^Failed.*was deleted/],

@@ -315,4 +315,16 @@ test("a machine that keeps a service's files attracts one of its pods", () => {
   assert.equal(place(replica('first', on('m2')), replica('second')), ['m1'])
 })
 
+test("a replica's files attract the pod of a restart, but not the replacement of an evicted pod", () => {
+  const plain = host('m2', 'a')
+  const containerFiles = ['default/Service/web@old']
+  const machines = [host('m1', 'a'), { ...plain, status: { ...plain.status, containerFiles } }]
+  const place = (hash: string): unknown[] => {
+    const replica = pod('next', {}, { ...serviceLabels('default', 'web'), 'pod-template-hash': hash })
+    const actions = plan({ units: asUnits([pod('load', on('m2')), replica]), machines, assumed: new Map() })
+    return actions.flatMap((action) => (action.do === 'bind' ? [action.machine] : []))
+  }
+  assert.equal([place('new'), place('old')], [['m2'], ['m1']])
+})
+
 test.run()
