@@ -42,8 +42,12 @@ export function createDeployments(options: DeploymentOptions): Runnable {
     const isRecreated = deployment?.spec.strategy?.type === 'Recreate' || (previous && findUnmountedData(previous))
     return deployment && isRecreated ? [keyOf(deployment)] : []
   }
-  const hasUnmountedData = (set: Readonly<ReplicaSet>): boolean =>
-    pods.inGroup(controllerUid, set.metadata.uid ?? '').some((pod) => delaysRecreate(pod) && findUnmountedData(pod))
+  /** Whether a pod of the set has data in a `VOLUME` that the Deployment's next pod would take over. */
+  const passesDataOn = (set: Readonly<ReplicaSet>, deployment: Readonly<Deployment>): boolean =>
+    pods
+      .inGroup(controllerUid, set.metadata.uid ?? '')
+      .filter((pod) => delaysRecreate(pod) && findUnmountedData(pod))
+      .some((pod) => isComposeObject(deployment) || addsMount(deployment, pod))
   return createWorkloadController<Deployment, { sets: ReplicaSet }>(options, {
     name: 'deployment',
     kind: Deployment,
@@ -51,11 +55,11 @@ export function createDeployments(options: DeploymentOptions): Runnable {
     owns: { sets: { kind: ReplicaSet, source: options.sets, ...bySelector(selectorOf) } },
     watches: [watch(pods, waitingForPod), watchIsolation<Deployment>(machines, deployments)],
     plan: (deployment, context) => {
-      // The only container of a Compose service must stop before its successor can have its data.
-      const isSoleContainer = isComposeObject(deployment) && deployment.spec.replicas === 1
+      // The only pod must stop before its successor can have its data.
       const sets = context.sets.items
       const mustStopFirst =
-        isSoleContainer && sets.some((set) => hasUnmountedData(set) && set !== findNewReplicaSet(deployment, sets))
+        deployment.spec.replicas === 1 &&
+        sets.some((set) => passesDataOn(set, deployment) && set !== findNewReplicaSet(deployment, sets))
       const { actions, ...rest } = plan({
         deployment: mustStopFirst ? withRecreate(deployment) : deployment,
         sets,
@@ -71,6 +75,13 @@ export function createDeployments(options: DeploymentOptions): Runnable {
       }
     },
   })
+}
+
+function addsMount({ spec }: Readonly<Deployment>, pod: Readonly<Pod>): boolean {
+  const listPaths = ({ containers }: Pick<Pod['spec'], 'containers'>): string[] =>
+    containers.flatMap(({ volumeMounts = [] }) => volumeMounts.map(({ mountPath }) => mountPath))
+  const mounted = listPaths(pod.spec)
+  return listPaths(spec.template.spec).some((path) => !mounted.includes(path))
 }
 
 function withRecreate(deployment: Readonly<Deployment>): Deployment {

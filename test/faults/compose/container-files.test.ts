@@ -205,7 +205,8 @@ step('data that "kubectl drain" leaves behind is a problem, whose commands bring
   }
   writeComposeFile('2', volumes)
   await flotilla('compose up -d --wait --pull never --allow-detach redis')
-  rows.delete('redis')
+  // The service returns to the directory that it had before its volume, and so lacks the last row.
+  rows.set('redis', (rows.get('redis') ?? 0) - 1)
   await addRows(['redis'])
   await untilProblems(1)
   const machine = /^redis (\w+)$/m.exec(await listMachines())?.[1]
