@@ -12,7 +12,7 @@ import { findDependents } from '../objects/atomic/cascade.ts'
 import type { Listed } from '../objects/atomic/references.ts'
 import { DEFAULT_DELETE_SECONDS, type DeleteOptions, deleteTargets, shouldWait } from '../objects/delete.ts'
 import { listAttachments } from './data/attachments.ts'
-import { reportKeptData } from './data/kept-data.ts'
+import { reportKeptData, warnOfUnmountedData } from './data/kept-data.ts'
 import { forgetMounts, readDeployedAttachments, recordMounts } from './data/record.ts'
 import { deleteWorkloads } from './delete-workloads.ts'
 import { listDeclaredServices } from './deploy/declared-services.ts'
@@ -102,6 +102,7 @@ async function takeDown(
   // The output lists only the objects that an apply has listed.
   for (const { type, object } of deleted.filter(isHistory)) await deleteObject(session, type, object, {})
   for (const note of describeRemaining(deletion, request)) report.note(note)
+  warnOfUnmountedData(session, listPodsOf(deleted.filter(isServiceWorkload), state))
   if (shouldWait(options)) await reportKeptData(session, state.namespace, deleted)
   if (!isPartial) await releaseNamespace(session, state, deleted, { ...deleteOptions, hasPins })
 }
@@ -157,6 +158,10 @@ async function releaseNamespace(
   if (isOwnNamespace(state)) await deleteNamespaceIfEmpty(session, state, options)
 }
 
+function listPodsOf(workloads: readonly Listed[], state: ProjectState): Readonly<Pod>[] {
+  return workloads.flatMap(({ object }) => listServicePods(object, objectsOf<Pod>(state, PODS)))
+}
+
 async function applyStopTimeout(
   session: Session,
   state: ProjectState,
@@ -164,7 +169,7 @@ async function applyStopTimeout(
   stopSeconds: number | undefined,
 ): Promise<void> {
   if (stopSeconds === undefined) return
-  const pods = workloads.flatMap(({ object }) => listServicePods(object, objectsOf<Pod>(state, PODS)))
+  const pods = listPodsOf(workloads, state)
   const deleteAll = () => Promise.all(workloads.map(({ type, object }) => deleteObject(session, type, object)))
   await withStopTimeout(session, pods, stopSeconds, deleteAll)
 }

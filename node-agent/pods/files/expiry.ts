@@ -30,9 +30,16 @@ const REPLICA_HANDOVER_MS = 60_000
 const WORKLOAD_HANDOVER_MS = 3_600_000
 
 export async function hasVolumeData(record: FilesRecord): Promise<boolean> {
-  for (const volume of record.volumes)
-    if (await hasWrittenFiles(volumeDirectory(record, volume.path), volume)) return true
-  return false
+  return (await listDataDirectories(record)).length > 0
+}
+
+async function listDataDirectories(record: FilesRecord): Promise<string[]> {
+  const directories: string[] = []
+  for (const volume of record.volumes) {
+    const directory = volumeDirectory(record, volume.path)
+    if (await hasWrittenFiles(directory, volume)) directories.push(directory)
+  }
+  return directories
 }
 
 /** One record's failure does not delay the others. Rejects with the first. */
@@ -118,8 +125,9 @@ async function retireIfAbandoned(record: FilesRecord, host: ExpiryHost, nowMs: n
     if (store.get(record.id) !== record) return
     const marked = cause === 'Replaced' ? await leaveBehind(record, nowMs) : record
     await store.save({ ...marked, retiredAtMs: nowMs })
-    if (listLeftVolumes(marked).length === 0 && (await hasVolumeData(record)))
-      notify('ContainerFilesKept', `${describeFiles(record)} stay in ${filesDirectory(record)} for seven days`)
+    const kept = listLeftVolumes(marked).length === 0 ? await listDataDirectories(record) : []
+    if (kept.length > 0)
+      notify('ContainerFilesKept', `${describeFiles(record)} stay in ${kept.join(', ')} for seven days`)
   })
 }
 

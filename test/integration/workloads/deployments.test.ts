@@ -178,6 +178,25 @@ test("data in a VOLUME of a Compose service's new container does not stop the ol
   await until(async () => (await countDesired()) === 1, { what: 'the old container to stop' })
 })
 
+test('the only pod of a Deployment stops first in the update that mounts a volume for its data', async () => {
+  const before = template('mounting', 'web:1')
+  const spec = { replicas: 1, selector: { matchLabels: { app: 'mounting' } }, template: before }
+  await fleet.admin.create(Deployment, { metadata: { name: 'mounting' }, spec } as never, NAMESPACE)
+  await rolledOut('mounting')
+  const listPods = async () => (await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: 'app=mounting' })).items
+  const [old] = await listPods()
+  const conditions = [...(old?.status?.conditions ?? []), { type: UNMOUNTED_IMAGE_VOLUME, status: 'True' }]
+  const patch = { ...NAMESPACE, type: 'merge', subresource: 'status', body: { status: { conditions } } } as const
+  await fleet.observed(await fleet.admin.patch(Pod, old?.metadata.name ?? '', patch))
+
+  const containers = [{ name: 'web', image: 'web:1', volumeMounts: [{ name: 'data', mountPath: '/data' }] }]
+  const after = { spec: { containers, volumes: [{ name: 'data', emptyDir: {} }] } }
+  // A rolling update would keep the old pod for that hour.
+  await change('mounting', { minReadySeconds: 3_600, template: after })
+  const isReplaced = async () => (await listPods()).every(({ metadata }) => metadata.uid !== old?.metadata.uid)
+  await until(isReplaced, { what: 'the end of the old pod' })
+})
+
 test('a ReplicationController counts all pods with its labels, regardless of their creator', async () => {
   const spec = { containers: [{ name: 'web', image: 'web:1' }] } as Pod['spec']
   const found = await fleet.admin.create(Pod, { metadata: { name: 'found', labels: { app: 'rc' } }, spec }, NAMESPACE)

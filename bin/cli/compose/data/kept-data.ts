@@ -1,6 +1,6 @@
-/** Reports the data that the machines keep after a project's claims have been deleted. */
+/** Reports the data that the machines keep after a project's services and claims have been deleted. */
 
-import type { PersistentVolumeClaim } from '../../../../crds/kubernetes/index.ts'
+import type { PersistentVolumeClaim, Pod } from '../../../../crds/kubernetes/index.ts'
 import { CLAIMS } from '../../../../lib/client/resources.ts'
 import {
   type Copy,
@@ -9,6 +9,7 @@ import {
   formatRevertCommand,
   isDeleted,
 } from '../../../../lib/data-copies/copies.ts'
+import { findUnmountedData } from '../../../../lib/workloads/container-files.ts'
 import { hasFeature } from '../../client/fleet-info.ts'
 import { warnIfForbidden } from '../../client/forbidden.ts'
 import type { Session } from '../../client/session.ts'
@@ -31,6 +32,14 @@ export async function reportKeptData(session: Session, namespace: string, delete
   )
   const report = createReporter(session)
   for (const copy of selectOwn(copies ?? []).filter(isDeleted)) report.note(describe(copy))
+}
+
+/** Takes the pods of the deleted services. The next apply starts them without that data. */
+export function warnOfUnmountedData(session: Session, pods: readonly Readonly<Pod>[]): void {
+  for (const { metadata, spec } of pods.filter(findUnmountedData)) {
+    const kept = `${spec.nodeName} keeps it for seven days, and names the directory in its Event ContainerFilesKept`
+    createReporter(session).warn(`pod/${metadata.name} had data in a VOLUME outside its volumes; ${kept}`)
+  }
 }
 
 /** The machine reports the volume once it has decided to keep the directory. */

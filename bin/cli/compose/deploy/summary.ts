@@ -2,8 +2,8 @@
 
 import { age } from '../../../../crds/kind/age.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { recordsAt } from '../../../../crds/kind/record.ts'
-import { EVENTS, SECRETS } from '../../../../lib/client/resources.ts'
+import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
+import { EVENTS, PODS, SECRETS } from '../../../../lib/client/resources.ts'
 import { sameJson } from '../../../../lib/encoding/same-json.ts'
 import { describeWorkloadChange } from '../../../../lib/history/workload-changes.ts'
 import { fieldEquals } from '../../../../lib/http/query.ts'
@@ -80,7 +80,14 @@ export async function reportResult(
 async function readImageVolumeWarnings({ api, signal }: Session, { state }: ProjectPlan): Promise<string[]> {
   const fieldSelector = fieldEquals('reason', UNMOUNTED_IMAGE_VOLUME)
   const { items } = await listObjects(api, EVENTS, { namespace: state.namespace, fieldSelector, signal })
-  return [...new Set(items.map((event) => printable(String(event.message))))]
+  if (items.length === 0) return []
+  // The Events of a replaced pod remain, although its successor may have the mount.
+  const pods = await listObjects(api, PODS, { namespace: state.namespace, signal })
+  const uids = new Set(
+    pods.items.filter(({ metadata }) => !metadata.deletionTimestamp).map(({ metadata }) => metadata.uid),
+  )
+  const current = items.filter((event) => uids.has(String(recordAt(event, 'involvedObject').uid)))
+  return [...new Set(current.map((event) => printable(String(event.message))))]
 }
 
 function describeRoutes({ name, resources }: ServicePlan): string[] {
