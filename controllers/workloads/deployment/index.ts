@@ -78,10 +78,10 @@ export function createDeployments(options: DeploymentOptions): Runnable {
 }
 
 function addsMount({ spec }: Readonly<Deployment>, pod: Readonly<Pod>): boolean {
-  const listPaths = ({ containers }: Pick<Pod['spec'], 'containers'>): string[] =>
+  const listPaths = (containers: Pod['spec']['containers'] = []): string[] =>
     containers.flatMap(({ volumeMounts = [] }) => volumeMounts.map(({ mountPath }) => mountPath))
-  const mounted = listPaths(pod.spec)
-  return listPaths(spec.template.spec).some((path) => !mounted.includes(path))
+  const mounted = listPaths(pod.spec.containers)
+  return listPaths(spec.template.spec?.containers).some((path) => !mounted.includes(path))
 }
 
 function withRecreate(deployment: Readonly<Deployment>): Deployment {

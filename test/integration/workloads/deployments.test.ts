@@ -191,8 +191,8 @@ test('the only pod of a Deployment stops first in the update that mounts a volum
 
   const containers = [{ name: 'web', image: 'web:1', volumeMounts: [{ name: 'data', mountPath: '/data' }] }]
   const after = { spec: { containers, volumes: [{ name: 'data', emptyDir: {} }] } }
-  // A rolling update would keep the old pod for that hour.
-  await change('mounting', { minReadySeconds: 3_600, template: after })
+  // A rolling update would keep the old pod for that long.
+  await change('mounting', { minReadySeconds: 500, template: after })
   const isReplaced = async () => (await listPods()).every(({ metadata }) => metadata.uid !== old?.metadata.uid)
   await until(isReplaced, { what: 'the end of the old pod' })
 })

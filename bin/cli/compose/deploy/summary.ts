@@ -86,7 +86,7 @@ async function readImageVolumeWarnings({ api, signal }: Session, { state }: Proj
   const uids = new Set(
     pods.items.filter(({ metadata }) => !metadata.deletionTimestamp).map(({ metadata }) => metadata.uid),
   )
-  const current = items.filter((event) => uids.has(String(recordAt(event, 'involvedObject').uid)))
+  const current = items.filter((event) => uids.has(String(recordAt(event, 'involvedObject')?.uid)))
   return [...new Set(current.map((event) => printable(String(event.message))))]
 }
 
