@@ -1,7 +1,9 @@
 /** Decides which LoadedImages a restored server takes back from the machines. */
+
 import { isDeepStrictEqual } from 'node:util'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import {
+  findRestoreOfRevision,
   IMAGE_RECOVERY,
   type ImageRecord,
   loadRevision,
@@ -27,10 +29,7 @@ export function findLosingRestore(
   restores: readonly Restore[],
 ): Restore | undefined {
   const revision = loadRevision(offered)
-  const restore = restores.findLast(
-    ({ backupRevision, resumedRevision = Number.POSITIVE_INFINITY }) =>
-      backupRevision < revision && revision <= resumedRevision,
-  )
+  const restore = findRestoreOfRevision(restores, revision)
   const isObsolete = current ? loadRevision(current) >= revision : restore?.known.includes(toNameHash(offered))
   return isObsolete ? undefined : restore
 }

@@ -44,6 +44,14 @@ export function readRestores({ metadata }: Annotated): Restore[] {
   }
 }
 
+/** The latest restore that has lost the write with this store revision. */
+export function findRestoreOfRevision(restores: readonly Restore[], revision: number): Restore | undefined {
+  return restores.findLast(
+    ({ backupRevision, resumedRevision = Number.POSITIVE_INFINITY }) =>
+      backupRevision < revision && revision <= resumedRevision,
+  )
+}
+
 /** 0 for an image that a release up to 0.5.0 recorded. */
 export function loadRevision({ metadata }: Annotated): number {
   return Number.parseInt(metadata.annotations?.[RECEIPT] ?? '', 10) || 0

@@ -1,9 +1,11 @@
 /** The files that containers write outside their volumes, on a real Docker engine. The tests replace the controllers. */
+
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { RESTORES, RESTORES_NAMESPACE } from '../../crds/image/recovery.ts'
 import { CONFIG_HASH } from '../../crds/kubernetes/compose-labels.ts'
-import { EndpointSlice, Pod, Service } from '../../crds/kubernetes/index.ts'
+import { EndpointSlice, Namespace, Pod, Service } from '../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { serviceLabels } from '../../lib/compose/names.ts'
@@ -288,6 +290,30 @@ async function keepsLeftBehindData(): Promise<void> {
   machine.startAgent()
 }
 
+async function keepsDataOfLostService(): Promise<void> {
+  const { admin } = machine
+  const backupRevision = Number((await admin.list(Service, IN_DEFAULT)).metadata.resourceVersion)
+  await createService('newer')
+  await start('newer-1', composeMetadata('newer'))
+  await exec('newer-1', WRITE)
+  await remove('newer-1')
+  await admin.delete(Service, 'newer', IN_DEFAULT)
+  // As a restore from a backup of that revision records it.
+  const resumedRevision = Number((await admin.list(Service, IN_DEFAULT)).metadata.resourceVersion)
+  const restores = JSON.stringify([{ time: new Date().toISOString(), backupRevision, resumedRevision, known: [] }])
+  const body = { metadata: { annotations: { [RESTORES]: restores } } }
+  await admin.patch(Namespace, RESTORES_NAMESPACE, { type: 'merge', body })
+
+  const { store, expire } = await takeOverExpiry()
+  for (const days of [1, 400]) await expire(days, true)
+  const reported = listLeftBehind(store.list()).find(({ workload }) => workload === 'default/Service/newer')
+  assert.ok(reported)
+  assert.is(readFileSync(join(reported.directory, 'rows'), 'utf8'), 'row\n')
+  rmSync(reported.directory, { recursive: true })
+  for (const days of [0, 8]) await expire(days)
+  machine.startAgent()
+}
+
 async function expiresUnusedFiles(): Promise<void> {
   await createService('stopped')
   await start('stopped-1', composeMetadata('stopped'))
@@ -330,6 +356,7 @@ export function runContainerFilesSuite(options: DockerdOptions = {}): void {
   test("an older agent's container keeps running, and an enclosing volume does not hide its data", hidesNoData)
   test('a VOLUME survives the removal of its container, as by the repair of its image', survivesLostContainer)
   test('data that a workload has left behind is reported, and stays until it is given up', keepsLeftBehindData)
+  test('the data of a service that a restored server has lost is reported, and stays', keepsDataOfLostService)
   test('unused files go after seven days or on a full disk, but not those of a stopped service', expiresUnusedFiles)
   test.run()
 }

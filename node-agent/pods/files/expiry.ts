@@ -9,7 +9,7 @@ import { isActive, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { ErasureCause } from '../../data-copies/erase.ts'
 import { giveUp, leaveBehind, listLeftVolumes, wasDisplaced } from './left-behind.ts'
-import { belongsTo, hasEndpoints, readOwner } from './owners.ts'
+import { checkOwner, hasEndpoints } from './owners.ts'
 import { type FilesRecord, type FilesStore, filesDirectory, volumeDirectory } from './store.ts'
 import { hasWrittenFiles } from './trees.ts'
 
@@ -108,7 +108,7 @@ async function reviewLeftBehind(record: FilesRecord, host: ExpiryHost, nowMs: nu
   const finishedPod = record.retiredAtMs === undefined ? findFinishedPod(record, host) : undefined
   const isDisplaced = finishedPod !== undefined && wasDisplaced(record, finishedPod)
   if (!isDisplaced && listLeftVolumes(record).length === 0) return
-  const isOwnerGone = !belongsTo(record, await readOwner(client, record, signal))
+  const isOwnerGone = (await checkOwner(client, record, signal)) === 'Removed'
   await store.exclusively(record, async () => {
     if (store.get(record.id) !== record) return
     const marked = isDisplaced && !isOwnerGone ? await leaveBehind(record, nowMs) : record
@@ -144,7 +144,8 @@ async function findAbandonment(
   const releasedAtMs = record.releasedAtMs ?? (eviction && Date.parse(eviction.lastTransitionTime ?? ''))
   const handoverMs = serviceName === undefined ? WORKLOAD_HANDOVER_MS : REPLICA_HANDOVER_MS
   if (releasedAtMs === undefined || nowMs - releasedAtMs < handoverMs) return undefined
-  if (serviceName === undefined || !belongsTo(record, await readOwner(client, record, signal))) return 'Removed'
+  const owner = serviceName === undefined ? 'Removed' : await checkOwner(client, record, signal)
+  if (owner !== 'Present') return owner === 'Lost' ? 'Replaced' : 'Removed'
   if (!(await hasEndpoints(client, record, signal))) return undefined
   const isSuccessor = (pod: Readonly<Pod>): boolean =>
     successionKey(pod) === key && isActive(pod) && store.find(uidOf(pod), container) === undefined

@@ -52,10 +52,10 @@ export function hasFilesToKeep(pod: Readonly<Pod> | undefined, run: EngineContai
 
 export function describePod(
   pod: Readonly<Pod>,
-): Pick<FilesRecord, 'podUid' | 'podName' | 'podCreatedAt' | 'hasController'> {
-  const { name, creationTimestamp } = pod.metadata
+): Pick<FilesRecord, 'podUid' | 'podName' | 'podCreatedAt' | 'podRevision' | 'hasController'> {
+  const { name, creationTimestamp, resourceVersion: podRevision } = pod.metadata
   const hasController = controllerKind(pod) !== undefined && !isStaticUid(uidOf(pod))
-  return { podUid: uidOf(pod), podName: name, podCreatedAt: creationTimestamp ?? undefined, hasController }
+  return { podUid: uidOf(pod), podName: name, podCreatedAt: creationTimestamp ?? undefined, podRevision, hasController }
 }
 
 /** `pod` is undefined if the API no longer has it. */

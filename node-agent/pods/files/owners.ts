@@ -1,4 +1,5 @@
 /** Finds out whether the owner of kept files still exists: the Service of a Compose service, or else the namespace. */
+import { findRestoreOfRevision, RESTORES_NAMESPACE, readRestores } from '../../../crds/image/recovery.ts'
 import { Namespace } from '../../../crds/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
@@ -30,6 +31,18 @@ export function belongsTo({ serviceUid, podCreatedAt }: FilesRecord, owner: ApiO
   if (owner === undefined) return false
   if (serviceUid !== undefined) return serviceUid === owner.metadata.uid
   return Date.parse(owner.metadata.creationTimestamp ?? '') <= Date.parse(podCreatedAt ?? '')
+}
+
+/** `Lost`: the pod is newer than the backup from which the server was restored, so no user has removed its owner. */
+export async function checkOwner(
+  client: ApiClient,
+  record: FilesRecord,
+  parent: AbortSignal,
+): Promise<'Present' | 'Removed' | 'Lost'> {
+  if (belongsTo(record, await readOwner(client, record, parent))) return 'Present'
+  const read = (signal: AbortSignal) => client.get(Namespace, RESTORES_NAMESPACE, { signal })
+  const restores = readRestores(await withDeadline(parent, scaledTimeout(REQUEST_MS), read))
+  return findRestoreOfRevision(restores, Number(record.podRevision)) ? 'Lost' : 'Removed'
 }
 
 /** Whether the Compose service has a pod on any machine. */

@@ -48,6 +48,8 @@ const FilesRecord = z.object({
   podUid: z.string(),
   podName: z.string(),
   podCreatedAt: z.string().optional(),
+  /** The pod's last known resourceVersion. */
+  podRevision: z.string().optional(),
   hasController: z.boolean().optional(),
   /** The pods that have handed the files over, and may still be on the machine. */
   earlierPodUids: z.array(z.string()),

@@ -173,7 +173,7 @@ test('a missing permission stops an apply and a delete before their first write'
   project.write({ web: { command: 'changed' } })
   const missing = 'delete services "old" in the namespace limited'
   assert.match((await project.apply(1, `--remove-orphans --kubeconfig ${kubeconfig}`)).stderr, missing)
-  assert.match((await project.delete(1, `--kubeconfig ${kubeconfig}`)).stderr, missing)
+  assert.match((await project.delete(1, `--remove-orphans --kubeconfig ${kubeconfig}`)).stderr, missing)
   assert.equal(await project.list(ALL_KINDS), before)
 })
 
