@@ -19,5 +19,24 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       failure: 'not to include "flotilla-compose"',
       reason: 'As in Compose, a service that is not in the file stays without --remove-orphans, and so do its records.',
     },
+    {
+      path: 'test/integration/compose/same-objects.test.ts',
+      test: 'a missing permission stops an apply and a delete before their first write',
+      failure: 'delete services "old" in the namespace limited',
+      reason:
+        'The delete no longer covers that service without --remove-orphans, so its refusal names only the others.',
+    },
+    {
+      path: 'test/integration/cli/volume-advice.test.ts',
+      test: 'the backup of a reinitialized database is marked, and a restore must name its backup',
+      failure: 'newly initialized database',
+      reason: 'The message is reworded, because the rule applies to any program.',
+    },
+    {
+      path: 'test/integration/team/data.test.ts',
+      test: 'a restore warns a tenant of an incomplete or empty backup',
+      failure: 'after data was lost',
+      reason: 'Restoring an empty backup unasked was a wrong result. The server refuses it unless it is accepted.',
+    },
   ],
 }
