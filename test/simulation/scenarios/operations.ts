@@ -29,6 +29,7 @@ export interface Step {
 export type Operations = Readonly<Record<string, (step: Step) => Promise<unknown>>>
 
 const DRAIN_TIMEOUT_MS = 40_000
+const REJOIN_MS = 40_000
 
 export function pause(limitMs: number): Promise<void> {
   return elapse(kernel.random.below(limitMs))
@@ -150,6 +151,8 @@ export async function recover(operator: Operator, database: ClaimWorkload): Prom
     await operator.join(name)
     await operator.uncordon(name)
   }
+  // A machine can report its data only once it is back.
+  await elapse(REJOIN_MS)
   const { name, owner, user } = database
   const claim = await user.get(PersistentVolumeClaim, name, { namespace: owner.namespace }).catch(ignoreApiError(404))
   if (claim?.metadata.deletionTimestamp) await database.recreateClaim()
