@@ -1,6 +1,6 @@
 /** Plans the phases of a group of claim transfers. Pure. */
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
-import { heldBy } from '../../crds/machine/volume-directories.ts'
+import { heldBy, NEWER_COPY, supersededBy } from '../../crds/machine/volume-directories.ts'
 import {
   createsMissingClaim,
   isAwaitingMachine,
@@ -55,9 +55,12 @@ function findFailure(transfer: Transfer, observed: Observed): string | undefined
   return operation === 'Move' ? findSourceFailure(transfer, observed) : undefined
 }
 
-function findSourceFailure({ spec, status }: Transfer, observed: Observed): string | undefined {
+function findSourceFailure({ metadata, spec, status }: Transfer, observed: Observed): string | undefined {
   const volume = boundVolume(spec.claimName, observed)
   if (volume === undefined || volume.metadata.name !== status?.sourceVolume) return 'the claim has lost its volume'
+  // The copy would be a new volume, which nothing holds back.
+  if (supersededBy(volume) || volume.metadata.annotations?.[NEWER_COPY])
+    return `the claim has newer data than the restored server knows; see: flotilla why pvc/${metadata.namespace}/${spec.claimName}`
   if (status.phase !== 'Finishing') return undefined
   const writer = observed
     .listClaimPods(spec.claimName)

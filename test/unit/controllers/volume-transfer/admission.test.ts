@@ -11,7 +11,12 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../../crds/index.ts'
-import { DATA_REPLACED_AT, DIRECTORY_STATE } from '../../../../crds/machine/volume-directories.ts'
+import {
+  DATA_REPLACED_AT,
+  DIRECTORY_STATE,
+  RESTORED_FROM,
+  SUPERSEDED_BY,
+} from '../../../../crds/machine/volume-directories.ts'
 import { Simulation } from './simulation.ts'
 
 const test = suite('admission of volume transfers')
@@ -23,6 +28,9 @@ const LOCAL = { spec: { csi: null, local: { path: '/mnt' } } }
 const EPHEMERAL = { metadata: { ownerReferences: [{ kind: 'Pod', controller: true }] } }
 const UNMOUNTED = {
   status: { conditions: [{ type: 'UnmountedImageVolume', status: 'True', message: 'add a volume' }] },
+}
+const OUTDATED = {
+  metadata: { annotations: { [RESTORED_FROM]: '1@2026-01-01T00:00:00Z', [SUPERSEDED_BY]: 'pvc-1@m3' } },
 }
 const MISSING = { metadata: { annotations: { [DIRECTORY_STATE]: 'Missing' } } }
 
@@ -37,6 +45,7 @@ const REFUSALS: readonly (readonly [string, object, (fleet: Simulation) => unkno
   ['only a volume that Flotilla has provisioned', MOVE, (fleet) => fleet.put(PersistentVolume, 'old-data', LOCAL)],
   ['missing on m1; to use a backup', MOVE, (fleet) => fleet.put(PersistentVolume, 'old-data', MISSING)],
   ['would leave data behind: add a volume', MOVE, (fleet) => fleet.put(Pod, 'db-0', UNMOUNTED)],
+  ['has newer data', MOVE, (fleet) => fleet.put(PersistentVolume, 'old-data', OUTDATED)],
   ['ephemeral', MOVE, (fleet) => fleet.put(PersistentVolumeClaim, 'data', EPHEMERAL)],
   ['flotilla volume restore pvc/data -n shop', MOVE, (fleet) => fleet.setReady('m1', false)],
   ['no other machine', { claimName: 'data' }, (fleet) => ['m2', 'm3'].map((name) => fleet.delete(Machine, name))],
