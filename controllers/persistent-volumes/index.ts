@@ -8,7 +8,12 @@ import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from 
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import { DELETED_IN_USE } from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { DIRECTORY_PROVISIONER, directoryMachine, supersededBy } from '../../crds/machine/volume-directories.ts'
+import {
+  claimKeyOf,
+  DIRECTORY_PROVISIONER,
+  directoryMachine,
+  supersededBy,
+} from '../../crds/machine/volume-directories.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, distinctChanges, type Informer, keyOf } from '../../lib/client/informer.ts'
@@ -19,7 +24,7 @@ import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { createEphemeralClaims, hasEphemeralVolume } from './ephemeral.ts'
-import { bindingOf, claimGroupOf, claimKeyOf, isDelayed, isUnclaimed, volumesAvailableTo } from './matching.ts'
+import { bindingOf, claimGroupOf, isDelayed, isUnclaimed, volumesAvailableTo } from './matching.ts'
 import {
   type ClaimStep,
   type Consumer,

@@ -3,7 +3,12 @@
 import { selects } from '../../crds/kind/label-selector.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
-import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION, usedBytes } from '../../crds/machine/volume-directories.ts'
+import {
+  claimKeyOf,
+  DIRECTORY_PROVISIONER,
+  PROVISIONER_ANNOTATION,
+  usedBytes,
+} from '../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
@@ -19,11 +24,6 @@ export function isDelayed({ metadata }: Claim): boolean {
 
 export function isUnclaimed({ metadata, spec }: Volume): boolean {
   return !metadata.deletionTimestamp && !spec.claimRef
-}
-
-/** The key of the claim that a volume is bound to or reserved for. */
-export function claimKeyOf({ spec: { claimRef } }: Volume): string | undefined {
-  return claimRef && `${claimRef.namespace}/${claimRef.name}`
 }
 
 /** Groups volumes by the key of their claim. The unclaimed ones form the group ''. */

@@ -11,6 +11,7 @@ import {
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import {
+  claimKeyOf,
   DIRECTORY_MACHINE,
   DIRECTORY_PROVISIONER,
   DIRECTORY_STATE,
@@ -35,7 +36,6 @@ import {
   assignVolumes,
   BINDING_MODE,
   candidatesFor,
-  claimKeyOf,
   findVolumeMismatch,
   isDelayed,
   isProvisionable,

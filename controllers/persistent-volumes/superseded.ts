@@ -6,6 +6,7 @@
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { PersistentVolume, PersistentVolumeClaim, type Pod } from '../../crds/kubernetes/index.ts'
 import {
+  claimKeyOf,
   directoryMachine,
   directoryState,
   heldBy,
@@ -27,7 +28,6 @@ import type { Disruption } from '../../lib/workloads/disruption-target.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
-import { claimKeyOf } from './matching.ts'
 import { directoryFor } from './plan.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>

@@ -2,18 +2,20 @@
  * Presents Pods to the scheduler as units named `pod/NAMESPACE/NAME`, so that both kinds share the same rules and
  * capacity and can refer to each other.
  */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { requestsOf } from '../../crds/kubernetes/pod/requests.ts'
 import type { PodCondition } from '../../crds/kubernetes/pod/status.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { claimKeyOf } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { SCHEDULED, type ScheduledReason } from '../../crds/unit/unit-conditions.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
 import { reportsNoMachines } from '../../lib/diagnosis/message-compat.ts'
 import { isActive, schedulingRefusal } from '../../lib/workloads/pod-state.ts'
-import { bindingOf, claimKeyOf, isUnclaimed } from '../persistent-volumes/matching.ts'
+import { bindingOf, isUnclaimed } from '../persistent-volumes/matching.ts'
 import { buildPodConstraints } from './pod-placement.ts'
 import type { ClaimConstraint } from './rules/pod-constraints.ts'
 import { type Placement, POD_PREFIX } from './rules/rule.ts'

@@ -61,6 +61,17 @@ export function isDirectoryName(name: string): boolean {
   return /^pvc-[0-9a-f-]+$/.test(name)
 }
 
+interface Claimed {
+  readonly spec: {
+    readonly claimRef?: { readonly namespace?: string | undefined; readonly name?: string | undefined } | undefined
+  }
+}
+
+/** The `NAMESPACE/NAME` of the volume's claim. Also an index function for informers. */
+export function claimKeyOf({ spec: { claimRef } }: Claimed): string | undefined {
+  return claimRef && `${claimRef.namespace}/${claimRef.name}`
+}
+
 export function directoryState({ metadata }: Volume): DirectoryState | undefined {
   return metadata.annotations?.[DIRECTORY_STATE] as DirectoryState | undefined
 }

@@ -12,6 +12,7 @@ import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { isScratchVolume } from '../../../crds/machine/deleted-claims.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import {
+  claimKeyOf,
   DIRECTORY_STATE,
   type DirectoryState,
   directoryMachine,
@@ -46,7 +47,6 @@ import { ensureHostPath, statIfExists } from './host-path.ts'
 import { createKeptDirectories, createVolumeEraser, DISK_POLL_MS, type EraseVolume } from './kept-directories.ts'
 import { inspectVolume, volumePath, volumesRoot } from './presence.ts'
 import {
-  claimKeyOf,
   createVolumeRecords,
   readClaimKey,
   readVolumeRecord,

@@ -12,6 +12,7 @@ import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { LastKnownVolume } from '../../../crds/machine/data-copy.ts'
 import { isDeletedInUse } from '../../../crds/machine/deleted-claims.ts'
 import {
+  claimKeyOf,
   directoryMachine,
   heldBy,
   isToBeRemoved,
@@ -147,11 +148,6 @@ export function createVolumeRecords(volumes: Volumes, dataDir: string, log: Logg
     amend: (name, fields) => serialize(() => amend(name, fields)),
     forget: (name) => serialize(() => forget(name)),
   }
-}
-
-/** `NAMESPACE/NAME`. Also an index function for informers. */
-export function claimKeyOf({ spec: { claimRef } }: Volume): string | undefined {
-  return claimRef && `${claimRef.namespace}/${claimRef.name}`
 }
 
 /** A plain file, because `apt purge` reads it too. */

@@ -2,10 +2,11 @@
  * Holds back the first container on each volume of a restored server, because another machine may have newer data of its
  * claim. A volume that has been used since the restore is not held back again: its own data is the newest by then.
  */
+
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
-import { NEWER_COPY, RESTORED_FROM, restoreTime } from '../../../crds/machine/volume-directories.ts'
+import { claimKeyOf, NEWER_COPY, RESTORED_FROM, restoreTime } from '../../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
-import { claimKeyOf, type VolumeRecords } from './records.ts'
+import type { VolumeRecords } from './records.ts'
 import type { RequireData } from './waits.ts'
 
 type Volume = Readonly<PersistentVolume>
