@@ -2,15 +2,14 @@
  * Records since when each deleted directory has been kept. The time is this machine's own, because the dates of a server
  * that was restored from a backup can precede the directory's last use.
  */
-import { mkdir, statfs } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { statfs } from 'node:fs/promises'
+import { join } from 'node:path'
 import { UNDO_PERIOD_MS } from '../../crds/machine/deleted-claims.ts'
-import { removeDurable, writeDurable } from '../../lib/os/durable-file.ts'
-import { readTextIfExists } from '../../lib/os/files.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import { findLowDisk } from '../pods/pressure/low-disk.ts'
 import { parseThresholds } from '../pods/pressure/thresholds.ts'
+import { isUnstored, readRecordFile, removeRecordFile, writeRecordFile } from './record-files.ts'
 
 const STATFS_TIMEOUT_MS = 5_000
 
@@ -19,31 +18,19 @@ function recordPath(dataDir: string, name: string): string {
   return join(dataDir, 'agent', 'undo-periods', name)
 }
 
-/** The starts that a full disk has kept from being stored, by the path of their record. */
-const unstored = new Map<string, Date>()
-
 /** Begins the period unless it has begun, postpones it if it would end before `minEndMs`, and resolves with its end. */
 export async function ensureUndoPeriod(dataDir: string, name: string, minEndMs = 0): Promise<number> {
   const path = recordPath(dataDir, name)
-  const storedMs = Date.parse((await readTextIfExists(path)) ?? '')
-  if (storedMs + UNDO_PERIOD_MS >= minEndMs) return storedMs + UNDO_PERIOD_MS
-  const beganMs = storedMs || (unstored.get(path)?.getTime() ?? Date.now())
-  const start = new Date(Math.max(beganMs, minEndMs - UNDO_PERIOD_MS))
-  unstored.set(path, start)
-  const store = async (): Promise<void> => {
-    await mkdir(dirname(path), { recursive: true })
-    await writeDurable(path, start.toISOString(), 0o600)
-    unstored.delete(path)
-  }
-  await store().catch(ignoreErrno('ENOSPC', 'EDQUOT'))
-  return start.getTime() + UNDO_PERIOD_MS
+  const recordedMs = Date.parse((await readRecordFile(path)) ?? '')
+  const startMs = Math.max(recordedMs || Date.now(), minEndMs - UNDO_PERIOD_MS)
+  if (startMs !== recordedMs || isUnstored(path))
+    await writeRecordFile(path, new Date(startMs).toISOString()).catch(ignoreErrno('ENOSPC', 'EDQUOT'))
+  return startMs + UNDO_PERIOD_MS
 }
 
 /** For data that is needed again, or has been erased. */
 export function endUndoPeriod(dataDir: string, name: string): Promise<void> {
-  const path = recordPath(dataDir, name)
-  unstored.delete(path)
-  return removeDurable(path)
+  return removeRecordFile(recordPath(dataDir, name))
 }
 
 /** Whether deleted data must give way. This begins just before the warning `DiskSpaceLow`, and so before evictions. */

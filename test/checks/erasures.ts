@@ -14,7 +14,7 @@ const OTHER_REMOVALS: OtherRemovals = {
   'backups/staging/scratch.ts': [1, 'the staging tree of a backup'],
   'backups/staging/stage.ts': [1, 'the staging tree of a backup'],
   'data-copies/disks.ts': [1, 'the record of a disk'],
-  'data-copies/undo-periods.ts': [1, 'the record of an undo period'],
+  'data-copies/record-files.ts': [1, 'the record of a volume or an undo period'],
   'images/integrity/containerd.ts': [2, 'damaged image layers'],
   'ingress/proxy.ts': [1, 'the runtime files of the proxy'],
   'last-known.ts': [1, 'a cache'],

@@ -29,6 +29,7 @@ import type { Informer } from '../../../lib/client/informer.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { readTextIfExists } from '../../../lib/os/files.ts'
+import { isUnstored, readRecordFile, removeRecordFile, writeRecordFile } from '../../data-copies/record-files.ts'
 import { endUndoPeriod } from '../../data-copies/undo-periods.ts'
 
 const VolumeRecord = z.object({
@@ -69,10 +70,7 @@ type Volumes = Pick<Informer<PersistentVolume>, 'get' | 'inGroup'>
 
 export function createVolumeRecords(volumes: Volumes, dataDir: string, log: Logger): VolumeRecords {
   const serialize = limiter(1)
-  /** The records that a full disk has kept from being stored. */
-  const unstored = new Map<string, VolumeRecord>()
-  const read = async (name: string): Promise<VolumeRecord | undefined> =>
-    unstored.get(name) ?? (await readVolumeRecord(dataDir, name))
+  const read = (name: string): Promise<VolumeRecord | undefined> => readVolumeRecord(dataDir, name)
 
   async function sync(name: string): Promise<VolumeRecord | undefined> {
     const stored = await read(name)
@@ -115,7 +113,6 @@ export function createVolumeRecords(volumes: Volumes, dataDir: string, log: Logg
     await update(name, stored, { revision: volumes.get(name)?.metadata.resourceVersion ?? '0', ...stored, ...fields })
   }
 
-  /** A full disk must not keep pods from starting, or directories from being erased. */
   async function update(
     name: string,
     stored: VolumeRecord | undefined,
@@ -123,23 +120,21 @@ export function createVolumeRecords(volumes: Volumes, dataDir: string, log: Logg
     revision = next.revision,
   ): Promise<void> {
     const isChanged = !sameJson(stored, next)
-    if (!isChanged && !unstored.has(name)) return
+    const path = recordPath(dataDir, name)
+    if (!isChanged && !isUnstored(path)) return
     const record = isChanged ? { ...next, revision } : next
     try {
       if (record.volume?.state === 'Bound') await endUndoPeriod(dataDir, name)
-      await writeRecord(recordPath(dataDir, name), record)
-      unstored.delete(name)
+      await writeRecordFile(path, `${JSON.stringify(record)}\n`)
     } catch (err) {
-      unstored.set(name, record)
       log.warn({ err, volume: name }, 'failed to record the state of a volume, will retry')
     }
   }
 
   async function forget(name: string): Promise<void> {
     const { successor } = (await read(name)) ?? {}
-    unstored.delete(name)
     await rm(claimPath(dataDir, name), { force: true })
-    if (successor === undefined || successor.followsDeletion) await rm(recordPath(dataDir, name), { force: true })
+    if (successor === undefined || successor.followsDeletion) await removeRecordFile(recordPath(dataDir, name))
   }
 
   return {
@@ -170,7 +165,7 @@ export async function recordClaim(volume: Volume, dataDir: string): Promise<void
 
 /** Whether a PersistentVolume has referred to this directory, even if the server no longer knows that volume. */
 export async function hasVolumeRecord(dataDir: string, name: string): Promise<boolean> {
-  return (await readTextIfExists(recordPath(dataDir, name))) !== undefined
+  return (await readRecordFile(recordPath(dataDir, name))) !== undefined
 }
 
 /** A new volume is bound before it has a phase. */
@@ -214,16 +209,11 @@ function recordPath(dataDir: string, name: string): string {
 }
 
 export async function readVolumeRecord(dataDir: string, name: string): Promise<VolumeRecord | undefined> {
-  const text = await readTextIfExists(recordPath(dataDir, name))
+  const text = await readRecordFile(recordPath(dataDir, name))
   if (text === undefined) return undefined
   try {
     return VolumeRecord.parse(JSON.parse(text))
   } catch {
     return undefined // a damaged record is written again
   }
-}
-
-async function writeRecord(path: string, record: VolumeRecord): Promise<void> {
-  await mkdir(dirname(path), { recursive: true })
-  await writeDurable(path, `${JSON.stringify(record)}\n`, 0o600)
 }
