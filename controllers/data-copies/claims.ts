@@ -111,9 +111,9 @@ function recordReleased(copy: Copy, observed: Observed): Step | undefined {
 
   const kept = isDeleted ? describeDeleted(copy, volume, observed) : describeRetained(copy, volume, observed)
   if (kept === undefined) return undefined
+  const status: CopyStatus = { ...kept, role: 'Kept' }
   const isUnknown = copy.status?.report?.volume?.state === 'Bound'
-  const status: CopyStatus = { ...kept, role: 'Kept', reason: isUnknown ? 'LeftBehind' : kept.reason }
-  if (isUnknown) return record(copy, { ...status, keepUntil: undefined, lastUsedTime: undefined })
+  if (isUnknown) return record(copy, { ...status, reason: 'LeftBehind', keepUntil: undefined, lastUsedTime: undefined })
   // The reason is recorded first, because it decides whether the copy is a problem.
   const isProblem = copy.status?.reason === status.reason && isAbandoned(copy, observed.copies)
   return record(copy, isProblem ? { ...status, keepUntil: undefined } : status)

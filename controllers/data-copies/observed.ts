@@ -42,10 +42,14 @@ export function reportsCopies(machineName: string | undefined, observed: Observe
   return machine !== undefined && hasAgentFeature(machine, DATA_COPY_REPORTS)
 }
 
-/** Whether the copy's machine keeps deleted data for an undo period. An older agent erases it at once. */
+/**
+ * Whether the copy's machine keeps deleted data for an undo period. An older agent erases it at once. A machine that
+ * has just joined again may still have the data, so it is presumed to keep it until its agent has reported.
+ */
 export function hasUndoPeriod({ spec }: Copy, observed: Observed): boolean {
   const machine = findMachine(spec.machineName, observed)
-  return !spec.inferred && machine !== undefined && hasAgentFeature(machine, UNDO_PERIODS)
+  if (spec.inferred || machine === undefined) return false
+  return machine.status?.agentVersion === undefined || hasAgentFeature(machine, UNDO_PERIODS)
 }
 
 export function findVolume({ spec }: Copy, { volumes }: Observed): Volume | undefined {

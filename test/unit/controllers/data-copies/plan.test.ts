@@ -1,5 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { planClaim } from '../../../../controllers/data-copies/claims.ts'
+import type { Observed } from '../../../../controllers/data-copies/observed.ts'
 import { DataCopy, Unit, VolumeTransfer } from '../../../../crds/index.ts'
 import { findStartObstacle } from '../../../../node-agent/state-copies/plan.ts'
 import { DAY_MS } from '../volume-transfer/simulation.ts'
@@ -64,6 +66,19 @@ test('without the server, a Unit that stays with its state starts only on files 
   assert.ok(findStartObstacle(facts))
   assert.not.ok(findStartObstacle({ ...facts, filled: ['db'] }))
   assert.not.ok(findStartObstacle({ ...facts, isPinned: false }))
+})
+
+test('a directory without a volume keeps its record on a machine that has joined again and not reported yet', () => {
+  const name = 'pvc-00000000-0000-4000-8000-000000000000'
+  const owner = { kind: 'PersistentVolumeClaim', namespace: 'shop', name: 'data' }
+  const copy = { metadata: { name, namespace: 'shop' }, spec: { owner, machineName: 'm1', volumeName: name } }
+  const planFor = (status: object) => {
+    const machines = [{ metadata: { name: 'm1' }, status }]
+    const others = { transfers: [], volumes: [], pods: [], now: new Date() }
+    return planClaim({ owner, namespace: 'shop', copies: [copy], machines, ...others } as unknown as Observed)
+  }
+  assert.is(planFor({}), undefined)
+  assert.is(planFor({ agentVersion: '0.5.0' })?.do, 'forget')
 })
 
 test.run()
