@@ -4,6 +4,8 @@ import { get, type IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import { openPinnedApi } from '../../../bin/cli/client/api.ts'
+import { isOlder } from '../../../crds/update-policy/release.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { Storage } from '../../support/backups/backup-repository.ts'
 import type { ReleaseVersion } from '../../support/builds/packages.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
@@ -40,6 +42,8 @@ export class ServingFleet {
   readonly #load = createLoad()
   readonly #writtenObjects: string[] = []
   #processes: string[] = []
+  /** A server before 0.5.0 accepts connections until it resets them all, so its one stop can interrupt one write. */
+  #interruptibleWrites = 0
 
   constructor(hosts: UpgradeHosts) {
     this.#hosts = hosts
@@ -47,6 +51,7 @@ export class ServingFleet {
 
   async install(version: ReleaseVersion, packages: readonly string[] = NETWORK_PACKAGES): Promise<void> {
     const hosts = this.#hosts
+    this.#interruptibleWrites = isOlder(version, '0.5.0') ? SERVERS.length : 0
     await hosts.createAll(ALL, [version])
     for (const name of ALL) {
       copyFileSync(commandPath('busybox') ?? '', hosts.path(name, '/srv/busybox'))
@@ -157,13 +162,24 @@ export class ServingFleet {
     return this.request(name, 'http://any.example/hostname')
   }
 
-  /** Each write uses a new connection, to the first server that accepts it. */
   async #writeObject(): Promise<void> {
+    const name = `load-${this.#load.requests}`
+    try {
+      await this.#createConfigMap(name)
+    } catch (error) {
+      if (!String(error).includes('may have been applied') || this.#interruptibleWrites === 0) throw error
+      this.#interruptibleWrites--
+      await this.#createConfigMap(name).catch(ignoreApiError(409))
+    }
+    this.#writtenObjects.push(name)
+  }
+
+  /** Each write uses a new connection, to the first server that accepts it. */
+  async #createConfigMap(name: string): Promise<void> {
     const hosts = this.#hosts
-    const servers = SERVERS.map((name) => ({ host: hosts.machine(name).address, port: 6443, serverName: 'flotilla' }))
+    const servers = SERVERS.map((each) => ({ host: hosts.machine(each).address, port: 6443, serverName: 'flotilla' }))
     const api = openPinnedApi({ kubeconfig: hosts.path('s1', '/srv/kubeconfig') }, {}, servers)
-    const body = { metadata: { name: `load-${this.#load.requests}` } }
+    const body = { metadata: { name } }
     await api.request('POST', '/api/v1/namespaces/default/configmaps', { body }).finally(() => api.close())
-    this.#writtenObjects.push(body.metadata.name)
   }
 }
