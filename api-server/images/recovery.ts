@@ -1,17 +1,19 @@
 /** Decides which LoadedImages a restored server takes back from the machines. */
 
 import { isDeepStrictEqual } from 'node:util'
-import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import {
   findRestoreOfRevision,
-  IMAGE_RECOVERY,
-  type ImageRecord,
-  loadRevision,
-  RECOVERED,
   RESTORES,
   RESTORES_NAMESPACE,
   type Restore,
   readRestores,
+} from '../../crds/backup/server-restores.ts'
+import { LoadedImage } from '../../crds/image/loaded-image.ts'
+import {
+  IMAGE_RECOVERY,
+  type ImageRecord,
+  loadRevision,
+  RECOVERED,
   toImageRecord,
   toNameHash,
 } from '../../crds/image/recovery.ts'

@@ -3,7 +3,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { RESTORES, RESTORES_NAMESPACE } from '../../crds/image/recovery.ts'
+import { RESTORES, RESTORES_NAMESPACE } from '../../crds/backup/server-restores.ts'
 import { CONFIG_HASH } from '../../crds/kubernetes/compose-labels.ts'
 import { EndpointSlice, Namespace, Pod, Service } from '../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'

@@ -4,10 +4,11 @@
  */
 
 import { BackupRepository, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
+import { RESTORES, RESTORES_NAMESPACE, readRestores } from '../../../crds/backup/server-restores.ts'
 import { isFinished as isBackupFinished, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { DNSName } from '../../../crds/dns/dns-name.ts'
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
-import { RECOVERED, RESTORES, RESTORES_NAMESPACE, readRestores } from '../../../crds/image/recovery.ts'
+import { RECOVERED } from '../../../crds/image/recovery.ts'
 import { isComposeBuild } from '../../../crds/image/reference.ts'
 import { EndpointSlice, Namespace, PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
 import { Lease, NODE_LEASES } from '../../../crds/kubernetes/lease.ts'
@@ -86,7 +87,7 @@ export class Safeguards {
     if (item.key.startsWith(kindPrefix(Machine))) return edit(item, this.#cancelDrainRequest)
     if (item.key.startsWith(kindPrefix(DNSName))) return edit(item, this.#disownName)
     if (item.key.startsWith(kindPrefix(LoadedImage))) return edit(item, this.#suspendExpiry)
-    if (item.key === RESTORES_KEY) return edit(item, this.#recordLostLoads)
+    if (item.key === RESTORES_KEY) return edit(item, this.#recordRestore)
     if (item.key.startsWith(SERVER_SLICES_PREFIX)) return edit(item, this.#forgetServers)
     if (item.key.startsWith(kindPrefix(Unit))) this.#observeUnit(parse(item))
     if (item.key.startsWith(MACHINE_LEASES_PREFIX)) this.#observeLease(parse(item))
@@ -130,8 +131,8 @@ export class Safeguards {
     if (isExpiring) metadata.annotations = { ...metadata.annotations, [RECOVERED]: this.#time }
   }
 
-  /** Lets the machines return the images that were loaded since. */
-  readonly #recordLostLoads = (namespace: Namespace): void => {
+  /** Lets the machines return the images that were loaded since, and keep the files of services that were deployed since. */
+  readonly #recordRestore = (namespace: Namespace): void => {
     const backupRevision = Number(this.#backup.revision)
     const restores = [...readRestores(namespace), { time: this.#time, backupRevision, known: [] }]
     const { metadata } = namespace

@@ -1,5 +1,5 @@
 /** Finds out whether the owner of kept files still exists: the Service of a Compose service, or else the namespace. */
-import { findRestoreOfRevision, RESTORES_NAMESPACE, readRestores } from '../../../crds/image/recovery.ts'
+import { findRestoreOfRevision, RESTORES_NAMESPACE, readRestores } from '../../../crds/backup/server-restores.ts'
 import { Namespace } from '../../../crds/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
