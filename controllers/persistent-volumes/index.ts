@@ -4,6 +4,8 @@
  */
 
 import type { Logger } from 'pino'
+import { RESTORES_NAMESPACE, readRestores } from '../../crds/backup/server-restores.ts'
+import { Namespace } from '../../crds/index.ts'
 import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/kubernetes/index.ts'
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import { DELETED_IN_USE } from '../../crds/machine/deleted-claims.ts'
@@ -21,6 +23,7 @@ import { createController, createTrigger, DONE, type Reconcile } from '../../lib
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
+import { createReportWait } from '../../lib/data-copies/report-wait.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { createEphemeralClaims, hasEphemeralVolume } from './ephemeral.ts'
@@ -177,6 +180,13 @@ export function claimRounds(
         const machine = machines.get(firstMachine(users(keyOf(claim))) ?? '')
         return machine ? { claim, machine } : []
       })
+  const reportWaitMs = createReportWait()
+  /** A restored server does not know the claims that were created since its backup, but a machine may have their data. */
+  const readRestoreWaitMs = async (step: ClaimStep, signal: AbortSignal): Promise<number> => {
+    if (step.do !== 'create') return 0
+    const latest = readRestores(await client.get(Namespace, RESTORES_NAMESPACE, { signal })).at(-1)
+    return latest ? reportWaitMs(latest.time) : 0
+  }
   return async ({ name: key }, { signal }) => {
     const claim = claims.get(key)
     if (claim === undefined) return DONE
@@ -192,6 +202,8 @@ export function claimRounds(
       now: new Date(),
     })
     if (step === undefined) return DONE
+    const waitMs = await readRestoreWaitMs(step, signal)
+    if (waitMs > 0) return { requeueAfterMs: waitMs }
     const event = 'event' in step ? step.event : undefined
     // These warnings advise a restore, so they must not result from a lagging informer.
     if (event && volumeName && (await isVolumeOutdated(client, volumeName, relevant[0], signal)))

@@ -6,6 +6,7 @@
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { claimKeyOf, NEWER_COPY, RESTORED_FROM, restoreTime } from '../../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
+import { createReportWait } from '../../../lib/data-copies/report-wait.ts'
 import type { VolumeRecords } from './records.ts'
 import type { RequireData } from './waits.ts'
 
@@ -19,21 +20,15 @@ export interface RestoredVolumes {
   recordUse(volume: Volume): Promise<void>
 }
 
-/** Covers the election of the controllers, and the reports of the machines that are running. */
-const REPORTS_MS = 20_000
-/** After that, every machine that runs has reported. */
-const RECENT_RESTORE_MS = 86_400_000
-
 export function createRestoredVolumes(
   volumes: Pick<Informer<PersistentVolume>, 'get'>,
   records: VolumeRecords,
   requireData: RequireData,
 ): RestoredVolumes {
-  /** When this agent first saw each restore, by its time. */
-  const firstSeenMs = new Map<string, number>()
+  const waitMs = createReportWait()
   const observe = (volume: Volume): void => {
     const time = restoreTime(volume)
-    if (time && !firstSeenMs.has(time)) firstSeenMs.set(time, performance.now())
+    if (time) waitMs(time)
   }
 
   async function findObstacle(volume: Volume): Promise<string | undefined> {
@@ -43,10 +38,7 @@ export function createRestoredVolumes(
     const newerCopy = annotations[NEWER_COPY]
     const remedy = `for the next steps, run: flotilla why pvc/${claimKeyOf(volume)}`
     if (newerCopy) return `the copy ${newerCopy} has newer data than the restored server knows; ${remedy}`
-    observe(volume)
-    const isRecent = Date.now() - Date.parse(time) < RECENT_RESTORE_MS
-    const awaitsReports = isRecent && performance.now() - (firstSeenMs.get(time) ?? 0) < REPORTS_MS
-    return awaitsReports ? 'the server was just restored; waiting for the machines to report newer data' : undefined
+    return waitMs(time) > 0 ? 'the server was just restored; waiting for the machines to report newer data' : undefined
   }
 
   return {

@@ -81,6 +81,27 @@ async function awaitNewerClaim(operator: Operator): Promise<void> {
   await expectNoProblem(database)
 }
 
+/** A script deploys the application again before the machine with its data has reconnected. */
+async function applyBeforeReport(operator: Operator): Promise<void> {
+  const { fleet } = operator
+  const backup = await fleet.server.storage.read()
+  const database = new ClaimWorkload(operator)
+  await startOnFirstMachine(database)
+  await stop(database)
+  const { agent } = fleet.host('m1')
+  agent.stop()
+  fleet.restoreServer(backup)
+  await database.apply()
+  await database.scale(1)
+  await elapse(12_000)
+  agent.start()
+  await expectUnknownData(database)
+  await elapse(OBSERVATION_MS)
+  await expectRunning(database)
+  await revert(database)
+  await expectRunning(database, 'm1: old')
+}
+
 async function discardNewerClaim(operator: Operator): Promise<void> {
   const { fleet } = operator
   const backup = await fleet.server.storage.read()
@@ -192,6 +213,7 @@ export const RESTORED_SERVER_SCENARIOS: readonly Scenario[] = [
   { name: 'restored-server/reverted-claim', play: keepRevertedClaim },
   { name: 'restored-server/recreated-claim', play: followRecreatedClaim },
   { name: 'restored-server/newer-claim', play: awaitNewerClaim },
+  { name: 'restored-server/early-apply', play: applyBeforeReport },
   { name: 'restored-server/discarded-claim', play: discardNewerClaim },
   { name: 'restored-server/newer-unit', play: reportNewerUnit },
   { name: 'restored-server/unaware-volume', play: holdUnawareVolume },
