@@ -2,7 +2,7 @@
 import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
 import { ACCEPT_EMPTY } from '../../crds/backup/empty-backups.ts'
 import { isBackupOf } from '../../crds/backup/replica-backups.ts'
-import { completedBackups, sourceKey, sourceOf } from '../../crds/backup/volume-backup.ts'
+import { type BackupSource, completedBackups, sourceKey, sourceOf } from '../../crds/backup/volume-backup.ts'
 import { DataCopy, VolumeBackup, VolumeTransfer } from '../../crds/index.ts'
 import { transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { describeLastGood, findLastGood } from '../../lib/backups/default-backup.ts'
@@ -13,6 +13,13 @@ import type { Registry } from '../registry/registry.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { listStored, visibleTo } from './visible-objects.ts'
 
+interface Finding {
+  readonly source: BackupSource
+  /** False for another backup of the named one's set. */
+  readonly isNamed: boolean
+  readonly description: string
+}
+
 export function replacedDataAdmission(context: PluginContext): AdmissionPlugin {
   const { registry } = context
   return {
@@ -20,13 +27,18 @@ export function replacedDataAdmission(context: PluginContext): AdmissionPlugin {
     validate: (object, request) => {
       const transfer = object as VolumeTransfer
       const { metadata, spec } = transfer
-      const isAccepted = metadata.annotations?.[ACCEPT_EMPTY] === 'true'
-      if (spec.backupName === undefined || isAccepted || followsAdmitted(transfer, registry)) return
-      const finding = findReplacedData(transfer, registry)
-      if (finding === undefined) return
+      if (spec.backupName === undefined || followsAdmitted(transfer, registry)) return
+      const findings = findReplacedData(transfer, registry)
+      const [first] = findings
+      // Naming one claim's good backup does not accept the replaced data of another claim in its set.
+      const concernsNamed = findings.some(({ isNamed }) => isNamed)
+      if (first === undefined || (concernsNamed && metadata.annotations?.[ACCEPT_EMPTY] === 'true')) return
       const maySeeBackups = visibleTo(request, context)(VolumeBackup, metadata.namespace) !== undefined
-      const cause = maySeeBackups ? finding : 'the backup may lack data, and an earlier backup has it'
-      const override = `name it with --snapshot (a CLI of release 0.5.0 must be upgraded first), or annotate the VolumeTransfer with ${ACCEPT_EMPTY}=true`
+      const cause = maySeeBackups
+        ? `${sourceKey(first.source)}: ${first.description}`
+        : 'the backup may lack data, and an earlier backup has it'
+      const subject = concernsNamed ? 'name it' : 'restore the claim that lacks data, and name its backup'
+      const override = `${subject} with --snapshot (a CLI of release 0.5.0 must be upgraded first), or annotate the VolumeTransfer with ${ACCEPT_EMPTY}=true`
       throw badRequest(`${cause}; to restore the newer backup anyway, ${override}`)
     },
   }
@@ -40,19 +52,19 @@ function followsAdmitted({ metadata, spec }: VolumeTransfer, registry: Registry)
 }
 
 /** Also checks the other backups of the set, unless the data goes to another claim. */
-function findReplacedData(transfer: VolumeTransfer, registry: Registry): string | undefined {
+function findReplacedData(transfer: VolumeTransfer, registry: Registry): Finding[] {
   const { namespace } = transfer.metadata
   const backups = listStored<VolumeBackup>(registry, VolumeBackup, namespace)
   const named = backups.find(({ metadata }) => metadata.name === transfer.spec.backupName)
-  if (named === undefined) return undefined
+  if (named === undefined) return []
   const copies = listStored<DataCopy>(registry, DataCopy, namespace)
   const own = sourceOf(named)
   const sources = isBackupOf(named, transferTarget(transfer)) ? setSources(own, named) : [own]
-  for (const source of sources) {
+  return sources.flatMap((source) => {
     const history = completedBackups(backups, source)
-    const backup = source.name === own.name ? named : findSetMember(history, named)
+    const isNamed = source.name === own.name
+    const backup = isNamed ? named : findSetMember(history, named)
     const lastGood = backup && findLastGood(backup, history, copiesOf(copies, source))
-    if (lastGood) return `${sourceKey(source)}: ${describeLastGood(backup, lastGood)}`
-  }
-  return undefined
+    return lastGood ? { source, isNamed, description: describeLastGood(backup, lastGood) } : []
+  })
 }

@@ -166,13 +166,16 @@ test('a restore is refused if another backup of its set has replaced data', asyn
   assert.match(await restoreInto('uploads'), /^Error.*pvc\/default\/data: the backup shows that the data was replaced/)
   assert.not.match(await restoreInto('copy'), 'Error')
 
-  // As the controller adds the other claims to an accepted restore.
   const scope = { namespace: 'default' }
   const metadata = { name: 'accepted', annotations: { [ACCEPT_EMPTY]: 'true' } }
-  const spec = { claimName: 'uploads', backupName: 'uploads' }
-  const leader = await server.admin.create(VolumeTransfer, { metadata, spec }, scope)
+  const accept = (claimName: string, backupName: string) =>
+    server.admin.create(VolumeTransfer, { metadata, spec: { claimName, backupName } }, scope)
+  assert.match(await accept('uploads', 'uploads').then(JSON.stringify, String), 'restore the claim that lacks data')
+
+  // As the controller adds the other claims to an accepted restore.
+  const leader = await accept('data', 'replaced')
   const addToGroup = (name = '') => {
-    const member = { claimName: 'data', backupName: 'replaced', group: { name, claimNames: ['data', 'uploads'] } }
+    const member = { claimName: 'uploads', backupName: 'uploads', group: { name, claimNames: ['data', 'uploads'] } }
     return tryCreate(VolumeTransfer, member, tenant)
   }
   assert.not.match(await addToGroup(leader.metadata.uid), 'Error')
