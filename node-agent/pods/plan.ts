@@ -5,8 +5,10 @@
  * The order is the kubelet's: the sandbox, init containers one at a time (sidecars keep running), then all app containers.
  * Stopping goes in reverse.
  */
+
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { isPersistent } from '../../lib/workloads/persistent-mounts.ts'
 import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
 import { dockerBackoffMs, haveAllExited, isFinalExit } from './docker-restarts.ts'
 import { type EngineContainer, LABEL } from './engine.ts'
@@ -214,11 +216,6 @@ function planSandbox({ pod, observed, startFailures, nowMs }: PodView, last: Eng
 
 export function isInMemory({ emptyDir }: PodVolume): boolean {
   return emptyDir?.medium === 'Memory'
-}
-
-/** Whether it is a claim, a host path or an NFS export. */
-export function isPersistent(volume: PodVolume | undefined): boolean {
-  return Boolean(volume?.persistentVolumeClaim ?? volume?.ephemeral ?? volume?.hostPath ?? volume?.nfs)
 }
 
 /** Only a running sandbox has an address, and a pid through which in-memory volumes and subPaths are reached. */

@@ -9,6 +9,7 @@ import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { findUnmountedData } from '../../../lib/workloads/container-files.ts'
 import { controllerUid } from '../../../lib/workloads/owner-references.ts'
+import { listPersistentMounts } from '../../../lib/workloads/persistent-mounts.ts'
 import { isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { isPodCutOff } from '../../../lib/workloads/reachability.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
@@ -47,7 +48,7 @@ export function createDeployments(options: DeploymentOptions): Runnable {
     pods
       .inGroup(controllerUid, set.metadata.uid ?? '')
       .filter((pod) => delaysRecreate(pod) && findUnmountedData(pod))
-      .some((pod) => isComposeObject(deployment) || addsMount(deployment, pod))
+      .some((pod) => isComposeObject(deployment) || addsPersistentMount(deployment, pod))
   return createWorkloadController<Deployment, { sets: ReplicaSet }>(options, {
     name: 'deployment',
     kind: Deployment,
@@ -77,11 +78,11 @@ export function createDeployments(options: DeploymentOptions): Runnable {
   })
 }
 
-function addsMount({ spec }: Readonly<Deployment>, pod: Readonly<Pod>): boolean {
-  const listPaths = (containers: Pod['spec']['containers'] = []): string[] =>
-    containers.flatMap(({ volumeMounts = [] }) => volumeMounts.map(({ mountPath }) => mountPath))
-  const mounted = listPaths(pod.spec.containers)
-  return listPaths(spec.template.spec?.containers).some((path) => !mounted.includes(path))
+function addsPersistentMount({ spec }: Readonly<Deployment>, pod: Readonly<Pod>): boolean {
+  const listPaths = ({ containers = [], volumes }: Partial<Pod['spec']> = {}): string[] =>
+    containers.flatMap((container) => listPersistentMounts(container, volumes)).map(({ mountPath }) => mountPath)
+  const mounted = listPaths(pod.spec)
+  return listPaths(spec.template.spec).some((path) => !mounted.includes(path))
 }
 
 function withRecreate(deployment: Readonly<Deployment>): Deployment {

@@ -2,6 +2,7 @@
  * Gives a new pod the files of its predecessor on the machine. A Compose service gets all of them. Any other pod starts
  * without them, as on Kubernetes, unless it mounts a persistent volume where its predecessor had none.
  */
+
 import { isWithin } from '../../../crds/backup/state-directories.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
@@ -9,10 +10,11 @@ import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { successionKey } from '../../../lib/workloads/container-files.ts'
+import { listPersistentMounts } from '../../../lib/workloads/persistent-mounts.ts'
 import { isActive, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { isRunning } from '../observed-pod.ts'
-import { isPersistent, type PodContainer } from '../plan.ts'
+import type { PodContainer } from '../plan.ts'
 import { ContainerError } from '../start-failure.ts'
 import { targetOf } from '../volumes/mount-paths.ts'
 import { collect, describePod, findServiceName, type HandoverHost } from './handover.ts'
@@ -97,10 +99,8 @@ function listVolumePaths(record: FilesRecord): string[] {
   return used.map(({ path }) => path)
 }
 
-function isUseful(record: FilesRecord, { spec }: Readonly<Pod>, { volumeMounts = [] }: PodContainer): boolean {
+function isUseful(record: FilesRecord, { spec }: Readonly<Pod>, container: PodContainer): boolean {
   if (record.serviceName !== undefined) return true
-  const persistent = volumeMounts.filter(
-    ({ name, readOnly }) => !readOnly && isPersistent(spec.volumes?.find((volume) => volume.name === name)),
-  )
+  const persistent = listPersistentMounts(container, spec.volumes)
   return listVolumePaths(record).some((path) => persistent.some((mount) => isWithin(path, targetOf(mount))))
 }

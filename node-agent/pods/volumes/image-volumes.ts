@@ -3,6 +3,7 @@
  * mount. There, the agent mounts the enclosing volume's own directory instead. Elsewhere, it mounts the directory that
  * it has kept from the previous container (../files), whose data it copies once a volume is mounted in its place.
  */
+
 import { existsSync } from 'node:fs'
 import { type FileHandle, mkdir, rename } from 'node:fs/promises'
 import { dirname, join, posix } from 'node:path'
@@ -13,11 +14,12 @@ import { readTmpfsOptions } from '../../../crds/kubernetes/docker-mounts.ts'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { findComposeService, successionKey, UNMOUNTED_IMAGE_VOLUME } from '../../../lib/workloads/container-files.ts'
+import { isPersistent } from '../../../lib/workloads/persistent-mounts.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { EngineUnavailableError } from '../engine.ts'
 import { copyIntoShared, copyTree, discardTree } from '../files/trees.ts'
 import { describeUnmounted, isTemporaryPath } from '../files/unmounted.ts'
-import { isEphemeral, isInMemory, isPersistent, type PodVolume } from '../plan.ts'
+import { isEphemeral, isInMemory, type PodVolume } from '../plan.ts'
 import { ContainerError } from '../start-failure.ts'
 import { fillIfEmpty, isEmptyDirectory } from './fill.ts'
 import { copyForPod, type FillRequest, fillFromImage } from './fill-from-image.ts'

@@ -189,10 +189,15 @@ test('the only pod of a Deployment stops first in the update that mounts a volum
   const patch = { ...NAMESPACE, type: 'merge', subresource: 'status', body: { status: { conditions } } } as const
   await fleet.observed(await fleet.admin.patch(Pod, old?.metadata.name ?? '', patch))
 
-  const containers = [{ name: 'web', image: 'web:1', volumeMounts: [{ name: 'data', mountPath: '/data' }] }]
-  const after = { spec: { containers, volumes: [{ name: 'data', emptyDir: {} }] } }
-  // A rolling update would keep the old pod for that long.
-  await change('mounting', { minReadySeconds: 500, template: after })
+  const mount = (volume: object) => {
+    const containers = [{ name: 'web', image: 'web:1', volumeMounts: [{ name: 'data', mountPath: '/data' }] }]
+    // A rolling update keeps the old pod for that long.
+    return change('mounting', { minReadySeconds: 500, template: { spec: { containers, volumes: [volume] } } })
+  }
+  await mount({ name: 'data', configMap: { name: 'settings' } })
+  await until(async () => (await listPods()).length === 2, { what: 'a second pod, because no data would reach it' })
+
+  await mount({ name: 'data', configMap: null, hostPath: { path: '/srv/data' } })
   const isReplaced = async () => (await listPods()).every(({ metadata }) => metadata.uid !== old?.metadata.uid)
   await until(isReplaced, { what: 'the end of the old pod' })
 })
