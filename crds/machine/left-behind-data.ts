@@ -1,4 +1,4 @@
-/** The data of images' `VOLUME` paths that a machine keeps, although its workload has gone on without it. */
+/** The data of images' `VOLUME` paths that a machine keeps, although its workload runs without it. */
 import * as z from 'zod'
 
 export const LeftBehindData = z.strictObject({

@@ -1,4 +1,4 @@
-/** Tells the operator, for a day, which deleted data has had to give way to free disk space. */
+/** Tells the operator, for a day, which deleted data was erased early to free disk space. */
 import { EARLY_ERASURE, type MachineWarning } from '../../crds/machine/machine-warnings.ts'
 import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
 

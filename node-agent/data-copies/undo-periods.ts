@@ -33,7 +33,7 @@ export function endUndoPeriod(dataDir: string, name: string): Promise<void> {
   return removeRecordFile(recordPath(dataDir, name))
 }
 
-/** Whether deleted data must give way. This begins just before the warning `DiskSpaceLow`, and so before evictions. */
+/** Whether deleted data must be erased early. This begins just before the warning `DiskSpaceLow`, and so before evictions. */
 export async function isDiskFilling(path: string, evictionHard?: string): Promise<boolean> {
   const stats = await withDeadline(undefined, STATFS_TIMEOUT_MS, () => statfs(path)).catch(() => undefined)
   if (stats === undefined) return false

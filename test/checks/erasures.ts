@@ -22,6 +22,7 @@ const OTHER_REMOVALS: OtherRemovals = {
   'object-cache.ts': [1, 'a cache'],
   'pods/engine.ts': [1, "a container's anonymous volumes, after pods/files has moved their contents out"],
   'pods/files/handover.ts': [2, 'an emptied anonymous volume, and the layer of a container that has not started'],
+  'pods/files/store.ts': [1, 'kept files, which it passes to the eraser'],
   'pods/files/trees.ts': [3, 'the draft of a move, and its source once the copy is durable'],
   'pods/sandbox/pod-cgroup.ts': [1, 'the settings of a slice'],
   'pods/teardown.ts': [1, 'Secret files'],
@@ -47,7 +48,7 @@ const OTHER_REMOVALS: OtherRemovals = {
 
 const REMOVALS = [
   /\b(?:rm|rmSync|rmdir|rmdirSync)\((?:[^()]|\((?:[^()]|\([^()]{0,200}\)){0,200}\)){0,200}?,\s*(?:[A-Za-z_.]+\s*\)|\{[^}]{0,200}(?:recursive|\.\.\.))/g,
-  /\bremoveDurable\(|\bawait (?:removeTree|discardTree)\(/g,
+  /\bremoveDurable\(|(?<!function )\b(?:removeTree|discardTree)\(/g,
   /['"`](?:\/(?:usr\/)?bin\/)?rm['"` ]|['"]--?delete/g,
   /\bv: (?:true\b|!)|\bpruneVolumes\(|\bgetVolume\([^()]{0,200}\)\s*\.remove\(/g,
 ]

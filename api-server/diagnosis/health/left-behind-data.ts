@@ -1,4 +1,4 @@
-/** The data of an image's `VOLUME` that a machine keeps, although its workload has gone on without it. */
+/** The data of an image's `VOLUME` that a machine keeps, although its workload runs without it. */
 import { Machine, Namespace } from '../../../crds/index.ts'
 import type { LeftBehindData } from '../../../crds/machine/left-behind-data.ts'
 import { findTopOwner } from '../owners.ts'

@@ -17,6 +17,7 @@ for (const text of [
   'await container.remove({ v: true })',
   'await container.remove({ v: !keepsVolumes })',
   'await discardTree(path)',
+  'return removeTree(path)',
   'await docker.getVolume(name).remove()',
 ])
   test(`fails for ${text}`, () => assert.match(check(text).join(), 'use eraseDirectory'))

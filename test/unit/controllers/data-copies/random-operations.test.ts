@@ -132,7 +132,7 @@ const OPERATIONS: Record<string, (scenario: Scenario, choice: number) => unknown
     scenario.stopExpecting(scenario.fleet.directories.get(name)?.writes)
     scenario.fleet.put(DataCopy, name, { spec: { discard: 'Force' } })
   },
-  'wait a day': ({ fleet }) => {
+  'wait a week': ({ fleet }) => {
     fleet.nowMs += 7 * DAY_MS
   },
   'lose the directory': (scenario, choice) =>

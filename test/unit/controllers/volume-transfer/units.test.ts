@@ -75,13 +75,13 @@ test('the location of the state outlives the transfer', async () => {
   fleet.progress = { replacedState: 'Absent' }
   addUnit(fleet, 'db.service', 'db')
   await fleet.run()
-  const listAfterTwoDays = async () => {
+  const listAfterEightDays = async () => {
     fleet.nowMs += 8 * DAY_MS
     await fleet.run()
     return fleet.list(VolumeTransfer).map(({ metadata }) => metadata.name)
   }
   await fleet.transfer('first', MOVE)
-  assert.equal(await listAfterTwoDays(), [])
+  assert.equal(await listAfterEightDays(), [])
   assert.is(fleet.get(Unit, 'db.service')?.status?.state?.machineName, 'm2')
 })
 
