@@ -2,9 +2,11 @@
  * Decides whether the files of a volume were replaced since its last good backup: none has survived, and entries that a
  * program does not recreate in normal use have been recreated. Pure. docs/design/replaced-data.md explains the rule.
  */
-import { createHash } from 'node:crypto'
 import { NEARLY_EMPTY_RATIO } from '../../crds/backup/empty-backups.ts'
 import type { Baseline } from '../../crds/backup/volume-backup.ts'
+import { hash, hashIdentity, predates, wasUpdated } from './file-history.ts'
+import type { PagedFile } from './paged-files.ts'
+import { compareDatabases } from './replaced-databases.ts'
 import type { Entry, TopFiles } from './top-files.ts'
 
 export interface Comparison {
@@ -28,7 +30,6 @@ interface Compared {
 }
 
 const SAMPLE_SIZE = 32
-const HASH_CHARS = 5
 const SAMPLE_FORMAT = /^([\w-]{5})([\w-]{5})([+?])$/
 /** Databases update files in place, in pages that are a multiple of this size. Snapshots and logs have any length. */
 const PAGE_BYTES = 512
@@ -38,11 +39,21 @@ const MANY_FILES = 4
 const SURVIVING_BYTES = 2 ** 20
 /** Entries that have not proven to last count only if the backup has shrunk to this share. */
 const SHRUNK_RATIO = 0.5
-/** Writing a file in one go takes less than a second, plus its size at this speed. */
-const SLOW_BYTES_PER_MS = 20_000
 
 /** `totalBytes` is the size of the new backup. */
-export function compareFiles(files: TopFiles, totalBytes: number, baseline: Baseline | undefined): Comparison {
+export function compareFiles(
+  files: TopFiles,
+  pagedFiles: readonly PagedFile[],
+  totalBytes: number,
+  baseline: Baseline | undefined,
+): Comparison {
+  const volume = compareVolume(files, totalBytes, baseline)
+  const databases = compareDatabases(pagedFiles, baseline)
+  const fileSample = [volume.fileSample, ...databases.sample].join(' ')
+  return { isReplaced: volume.isReplaced || databases.isReplaced, fileSample }
+}
+
+function compareVolume(files: TopFiles, totalBytes: number, baseline: Baseline | undefined): Comparison {
   const sample = parseSample(baseline?.fileSample ?? '')
   const compare = (entry: Entry): Compared => {
     const earlier = sample.get(hashName(entry))
@@ -63,12 +74,6 @@ export function measureWithoutLogs({ entries, unlisted }: TopFiles): number | un
   const isLog = (entry: Entry): boolean => isOrdinaryFile(entry) && wasUpdated(entry)
   if (unlisted.length > 0 || !entries.some(isLog)) return undefined
   return sumBytes(entries.filter((entry) => !isLog(entry))) || undefined
-}
-
-/** Whether the entry is from before the baseline, or was created by a move or restore. */
-function predates({ birthMs, changedMs }: Entry, { snapshotTime, copiedTime }: Baseline): boolean {
-  if (copiedTime !== undefined) return birthMs === undefined || birthMs <= Date.parse(copiedTime)
-  return (birthMs ?? changedMs) <= Date.parse(snapshotTime)
 }
 
 /** A directory does not count, because emptying a volume often leaves some. */
@@ -103,11 +108,6 @@ function isOrdinaryFile(entry: Entry): boolean {
   return !entry.isDirectory && !isPaged(entry)
 }
 
-/** Whether the file was written to again after its creation. */
-function wasUpdated({ birthMs, modifiedMs, bytes }: Entry): boolean {
-  return birthMs !== undefined && modifiedMs - birthMs > 1_000 + bytes / SLOW_BYTES_PER_MS
-}
-
 function sumBytes(entries: readonly Entry[]): number {
   return entries.reduce((sum, { bytes }) => sum + bytes, 0)
 }
@@ -129,13 +129,4 @@ function parseSample(text: string): Map<string, Sampled> {
 /** Includes the kind, so that a snapshot whose length is a multiple of a page by chance matches nothing. */
 function hashName(entry: Entry): string {
   return hash([entry.path, entry.isDirectory, isPaged(entry)])
-}
-
-/** File systems reuse inode numbers, so these count only without a birth time. */
-function hashIdentity({ birthMs, inode }: Entry): string {
-  return hash([birthMs ?? inode])
-}
-
-function hash(values: readonly unknown[]): string {
-  return createHash('sha256').update(JSON.stringify(values)).digest('base64url').slice(0, HASH_CHARS)
 }

@@ -7,6 +7,7 @@ import { SnapshotConfirmation, saveVerdict } from '../../lib/restic/verdicts.ts'
 import { saveDump } from './dump.ts'
 import { saveFrozen } from './frozen.ts'
 import { formatSnapshotTime, type Job, type Member, type Saved } from './job.ts'
+import { listPagedFiles } from './paged-files.ts'
 import { type PassResult, runPass } from './pass.ts'
 import { compareFiles, measureWithoutLogs } from './replaced-files.ts'
 import { listTopFiles } from './top-files.ts'
@@ -42,7 +43,8 @@ export async function takeBackups(job: Job): Promise<BackupStatus[]> {
 async function inspectFiles(saved: Saved, signal: AbortSignal): Promise<BackupStatus> {
   const { member, method, snapshotTime, totalBytes = 0 } = saved
   const files = await listTopFiles(member.target.directories, signal)
-  const { isReplaced, fileSample } = compareFiles(files, totalBytes, member.baseline)
+  const pagedFiles = await listPagedFiles(member.target.directories, signal)
+  const { isReplaced, fileSample } = compareFiles(files, pagedFiles, totalBytes, member.baseline)
   return {
     fileSample,
     replacedTime: member.replacedTime ?? (isReplaced ? snapshotTime : undefined),

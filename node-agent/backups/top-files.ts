@@ -78,7 +78,7 @@ function isSkipped(child: Stats, parent: Stats): boolean {
   return child.isDirectory() ? child.dev !== parent.dev : !child.isFile()
 }
 
-function toEntry(path: string, stats: Stats): Entry {
+export function toEntry(path: string, stats: Stats): Entry {
   return {
     path,
     isDirectory: stats.isDirectory(),

@@ -1,7 +1,7 @@
 // deadline: 900 s
 /** Real databases are backed up for a month without an alarm, and are recognized when they start on an emptied volume. */
 import { execFileSync } from 'node:child_process'
-import { writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { buildCatalog } from '../../../controllers/backups/repository/catalog.ts'
@@ -17,25 +17,42 @@ import { startRestServer } from '../../support/backups/backup-repository.ts'
 import { unpack } from '../../support/lab/debian-packages.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { removeTempDirs, tempDir } from '../../support/temp-dir.ts'
-import { DATABASE_PACKAGES, DATABASES, type Database } from './databases.ts'
+import { DATABASE_PACKAGES, DATABASES, type Database, type RunningDatabase } from './databases.ts'
 
 const test = suiteOf('replaced data', { needs: ['root', 'restic', 'rclone', 'postgresql', 'sqlite'] })
 const { signal } = new AbortController()
 const DAYS = 31
+/** Includes each kind of maintenance. */
+const SHARED_DAYS = 7
 
-/** A running database, with a repository of its own. */
-async function startVolume(database: Database) {
+const UPLOADS = `mkdir uploads; cd uploads; seq 2100 | xargs mkdir; for n in $(seq 2100); do echo $n >$n/file; done
+  head -c 12288000 /dev/zero | split -b 4096 -a 4`
+/** A day of the programs that share a volume with a database. */
+const HOUSEKEEPING = `mkdir -p logs dumps; [ ! -e logs/log ] || mv logs/log logs/log.1; seq 9999 >logs/log
+  rm -rf plugin cache; mkdir -p plugin/lib cache/a; head -c 8192 /dev/zero | tee plugin/lib/a plugin/b >cache/a/b
+  [ ! -e dumps/new.tar ] || mv dumps/new.tar dumps/old.tar; tar -cf dumps/new.tar logs plugin
+  git init -q site; cd site; date +%N >page; git add page
+  git -c user.name=test -c user.email=test@example.com commit -qm edit; git gc -q`
+
+/** A running database in a subdirectory of a volume, with a repository of its own. */
+async function startVolume(database: Database, subdirectory = '.') {
   const storage = await startRestServer()
   const repository: Repository = { url: storage.url, credentials: { RESTIC_PASSWORD: 'the-password', ...storage.env } }
   await restic(repository, ['init'], { signal })
   const [directory, dataDir] = [tempDir(), tempDir()]
   const history: VolumeBackup[] = []
-  let running = await database.start(directory)
+  const startIn = (path: string, program = database): Promise<RunningDatabase> => {
+    chmodSync(directory, 0o755)
+    mkdirSync(join(directory, path), { recursive: true })
+    return program.start(join(directory, path))
+  }
+  const change = (script: string): void => void execFileSync('sh', ['-ec', script], { cwd: directory })
+  let running = await startIn(subdirectory)
   writeFileSync(join(directory, '.keep'), 'a stray file')
-  const restart = async (script = ''): Promise<void> => {
+  const restart = async (script = '', path = subdirectory): Promise<void> => {
     await running.stop()
-    execFileSync('sh', ['-ec', script], { cwd: directory })
-    running = await database.start(directory)
+    change(script)
+    running = await startIn(path)
   }
   const backUp = async (): Promise<void> => {
     const comparison = planBaseline(history, { isDump: false, current: undefined, nowMs: Date.now() })
@@ -53,7 +70,15 @@ async function startVolume(database: Database) {
     await running.stop()
     await storage[Symbol.asyncDispose]()
   }
-  return { use: (day: number) => running.use(day), restart, backUp, listAlarms, [Symbol.asyncDispose]: dispose }
+  return {
+    use: (day: number) => running.use(day),
+    startIn,
+    change,
+    restart,
+    backUp,
+    listAlarms,
+    [Symbol.asyncDispose]: dispose,
+  }
 }
 
 test.before(() => unpack(DATABASE_PACKAGES))
@@ -89,5 +114,43 @@ for (const database of DATABASES) {
     ])
   })
 }
+
+for (const database of DATABASES.filter(({ name }) => !name.startsWith('Redis'))) {
+  test(`${database.name} raises no alarm beside other programs, and is recognized among their files`, async () => {
+    await using volume = await startVolume(database, 'db')
+    volume.change(UPLOADS)
+    for (let day = 1; day <= SHARED_DAYS; day++) {
+      if (day % 4 === 0) await volume.restart()
+      await volume.use(day)
+      volume.change(HOUSEKEEPING)
+      await volume.backUp()
+    }
+    await volume.restart('rm -r db/*')
+    await volume.backUp()
+    assert.equal(await volume.listAlarms(), [[SHARED_DAYS + 1, SHARED_DAYS]])
+  })
+}
+
+const NEW_STARTS = [
+  { name: 'after its directory was renamed', script: 'mv 17 17.old', path: '17/docker' },
+  { name: 'in a new directory beside the old one', script: '', path: '18/docker' },
+  { name: 'on an emptied directory', script: 'rm -r 17/docker/*', path: '17/docker' },
+]
+for (const database of DATABASES.filter(({ name }) => ['PostgreSQL', 'MariaDB'].includes(name)))
+  for (const { name, script, path } of NEW_STARTS)
+    test(`${database.name} is recognized beside a second server when it starts ${name}`, async () => {
+      await using volume = await startVolume(database, '17/docker')
+      await volume.use(1)
+      await volume.backUp()
+      const second = await volume.startIn('second')
+      await using _ = { [Symbol.asyncDispose]: async (): Promise<void> => void (await second.stop()) }
+      await volume.use(2)
+      await volume.backUp()
+      await volume.restart(script, path)
+      await second.use(1)
+      await volume.use(1)
+      await volume.backUp()
+      assert.equal(await volume.listAlarms(), [[3, 2]])
+    })
 
 test.run()
