@@ -27,12 +27,7 @@ interface File extends PagedFile {
   readonly isDatabaseFile: boolean
 }
 
-/** New files that have the same paths below one directory as surviving database files have below another. */
-interface Namesakes {
-  readonly oldDirectory: string
-  readonly newDirectory: string
-  readonly files: File[]
-}
+type DirectoryPair = readonly [string, string]
 
 const SAMPLE_SIZE = 24
 const SAMPLE_FORMAT = /^([\w-]{5})([\w-]{5})([+?])([0-9a-z]+)$/
@@ -78,37 +73,32 @@ function wasRecreated(files: readonly File[], baseline: Baseline): boolean {
 
 /** Whether a database was last written before one with the same layout was created in another directory. */
 function wasSuperseded(files: readonly File[], baseline: Baseline): boolean {
-  const survivors = files.filter(({ hasSurvived, isDatabaseFile }) => hasSurvived && isDatabaseFile)
+  const survivors = files.filter(({ hasSurvived }) => hasSurvived)
   const created = files.filter(({ hasSurvived }) => !hasSurvived)
   const wasInUse = ({ modifiedMs, birthMs = modifiedMs }: File): boolean =>
     modifiedMs > Date.parse(baseline.snapshotTime) || modifiedMs - birthMs > LONG_USE_MS
-  return findNamesakes(chooseSample(survivors), created).some(({ oldDirectory, newDirectory, files: namesakes }) => {
+  const isSuperseded = ([oldDirectory, newDirectory]: DirectoryPair): boolean => {
+    const oldFiles = below(oldDirectory, survivors)
+    const oldNames = new Set(oldFiles.map(({ path }) => path.slice(oldDirectory.length)))
+    const namesakes = below(newDirectory, created).filter(({ path }) => oldNames.has(path.slice(newDirectory.length)))
     // The schemas of one server have the same tables, but no subdirectories.
     const isTree = new Set(namesakes.map(({ path }) => dirname(path))).size > 1
     if (!isTree || namesakes.length < MIN_NAMESAKES) return false
-    const oldFiles = below(oldDirectory, survivors)
     const createdMs = Math.min(...namesakes.map(({ birthMs = 0 }) => birthMs))
-    const isAbandoned = oldFiles.some(wasInUse) && oldFiles.every(({ modifiedMs }) => modifiedMs <= createdMs)
-    return isAbandoned && below(newDirectory, created).some(({ isDatabaseFile }) => isDatabaseFile)
+    return oldFiles.some(wasInUse) && oldFiles.every(({ modifiedMs }) => modifiedMs <= createdMs)
+  }
+  return pairDirectories(chooseSample(survivors), chooseSample(created)).some(isSuperseded)
+}
+
+/** The directories below which an old and a new file have the same path. */
+function pairDirectories(oldFiles: readonly File[], newFiles: readonly File[]): DirectoryPair[] {
+  return oldFiles.flatMap((oldFile) => {
+    const namesakes = newFiles.filter(({ path }) => basename(path) === basename(oldFile.path))
+    return namesakes.map(({ path }) => removeCommonEnd(oldFile.path, path))
   })
 }
 
-function findNamesakes(oldFiles: readonly File[], newFiles: readonly File[]): Namesakes[] {
-  const byName = Map.groupBy(newFiles, ({ path }) => basename(path))
-  const byDirectories = new Map<string, Namesakes>()
-  for (const oldFile of oldFiles) {
-    for (const newFile of byName.get(basename(oldFile.path)) ?? []) {
-      const [oldDirectory, newDirectory] = removeCommonEnd(oldFile.path, newFile.path)
-      const key = `${oldDirectory}\0${newDirectory}`
-      const namesakes = byDirectories.get(key) ?? { oldDirectory, newDirectory, files: [] }
-      namesakes.files.push(newFile)
-      byDirectories.set(key, namesakes)
-    }
-  }
-  return [...byDirectories.values()]
-}
-
-function removeCommonEnd(first: string, second: string): [string, string] {
+function removeCommonEnd(first: string, second: string): DirectoryPair {
   const hasCommonEnd = first.includes('/') && second.includes('/') && basename(first) === basename(second)
   return hasCommonEnd ? removeCommonEnd(dirname(first), dirname(second)) : [first, second]
 }

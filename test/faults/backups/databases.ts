@@ -40,7 +40,7 @@ async function serve(argv: readonly string[], ping: () => Promise<unknown>): Pro
   return () => server.stop('SIGTERM', OPTIONS)
 }
 
-const postgresql: Database = {
+export const postgresql: Database = {
   name: 'PostgreSQL',
   async start(volume) {
     const bin = `/usr/lib/postgresql/${readdirSync('/usr/lib/postgresql').sort().at(-1)}/bin`
@@ -64,7 +64,7 @@ const postgresql: Database = {
   },
 }
 
-const mariadb: Database = {
+export const mariadb: Database = {
   name: 'MariaDB',
   async start(volume) {
     const socket = `--socket=${join(tempDir(), 'socket')}`
@@ -110,7 +110,7 @@ function redis(name: string, hasLog: boolean): Database {
   return { name, start }
 }
 
-const sqlite: Database = {
+export const sqlite: Database = {
   name: 'SQLite',
   async start(volume) {
     const sql = (script: string) => run(['sqlite3', '-bail', join(volume, 'app.db')], script)

@@ -1,4 +1,4 @@
-// deadline: 900 s
+// deadline: 1200 s
 /** Real databases are backed up for a month without an alarm, and are recognized when they start on an emptied volume. */
 import { execFileSync } from 'node:child_process'
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
@@ -17,7 +17,15 @@ import { startRestServer } from '../../support/backups/backup-repository.ts'
 import { unpack } from '../../support/lab/debian-packages.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { removeTempDirs, tempDir } from '../../support/temp-dir.ts'
-import { DATABASE_PACKAGES, DATABASES, type Database, type RunningDatabase } from './databases.ts'
+import {
+  DATABASE_PACKAGES,
+  DATABASES,
+  type Database,
+  mariadb,
+  postgresql,
+  type RunningDatabase,
+  sqlite,
+} from './databases.ts'
 
 const test = suiteOf('replaced data', { needs: ['root', 'restic', 'rclone', 'postgresql', 'sqlite'] })
 const { signal } = new AbortController()
@@ -115,7 +123,7 @@ for (const database of DATABASES) {
   })
 }
 
-for (const database of DATABASES.filter(({ name }) => !name.startsWith('Redis'))) {
+for (const database of [postgresql, mariadb, sqlite]) {
   test(`${database.name} raises no alarm beside other programs, and is recognized among their files`, async () => {
     await using volume = await startVolume(database, 'db')
     volume.change(UPLOADS)
@@ -131,12 +139,21 @@ for (const database of DATABASES.filter(({ name }) => !name.startsWith('Redis'))
   })
 }
 
+test('PostgreSQL is recognized beside uploads after a single backup of a new database', async () => {
+  await using volume = await startVolume(postgresql, 'db')
+  volume.change('head -c 2000001 /dev/zero >upload')
+  await volume.backUp()
+  await volume.restart('rm -r db/*')
+  await volume.backUp()
+  assert.equal(await volume.listAlarms(), [[2, 1]])
+})
+
 const NEW_STARTS = [
   { name: 'after its directory was renamed', script: 'mv 17 17.old', path: '17/docker' },
   { name: 'in a new directory beside the old one', script: '', path: '18/docker' },
   { name: 'on an emptied directory', script: 'rm -r 17/docker/*', path: '17/docker' },
 ]
-for (const database of DATABASES.filter(({ name }) => ['PostgreSQL', 'MariaDB'].includes(name)))
+for (const database of [postgresql, mariadb])
   for (const { name, script, path } of NEW_STARTS)
     test(`${database.name} is recognized beside a second server when it starts ${name}`, async () => {
       await using volume = await startVolume(database, '17/docker')
@@ -148,7 +165,6 @@ for (const database of DATABASES.filter(({ name }) => ['PostgreSQL', 'MariaDB'].
       await volume.backUp()
       await volume.restart(script, path)
       await second.use(1)
-      await volume.use(1)
       await volume.backUp()
       assert.equal(await volume.listAlarms(), [[3, 2]])
     })
