@@ -4,8 +4,8 @@ import type { Baseline } from '../../crds/backup/volume-backup.ts'
 import type { Entry } from './top-files.ts'
 
 const HASH_CHARS = 5
-/** Writing a file in one go takes less than this time, plus its size at this speed. `initdb` takes twice as long. */
-const WRITE_MS = 200
+/** Writing a file in one go takes less than this time, plus its size at this speed. */
+const WRITE_MS = 1_000
 const SLOW_BYTES_PER_MS = 20_000
 
 /** Whether the entry is from before the baseline, or was created by a move or restore. */
@@ -15,8 +15,8 @@ export function predates({ birthMs, changedMs }: Entry, { snapshotTime, copiedTi
 }
 
 /** Whether the file was written to again after its creation. */
-export function wasUpdated({ birthMs, modifiedMs, bytes }: Entry): boolean {
-  return birthMs !== undefined && modifiedMs - birthMs > WRITE_MS + bytes / SLOW_BYTES_PER_MS
+export function wasUpdated({ birthMs, modifiedMs, bytes }: Entry, writeMs = WRITE_MS): boolean {
+  return birthMs !== undefined && modifiedMs - birthMs > writeMs + bytes / SLOW_BYTES_PER_MS
 }
 
 /** File systems reuse inode numbers, so these count only without a birth time. */

@@ -2,6 +2,7 @@
 import { lstat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { runOrThrow } from '../../lib/os/command.ts'
+import { groupBy } from '../../lib/util/group-by.ts'
 import { type Entry, toEntry } from './top-files.ts'
 import { WALK_TIMEOUT_MS } from './walk.ts'
 
@@ -36,7 +37,7 @@ export async function listPagedFiles(roots: readonly string[], signal: AbortSign
       const stats = await lstat(root + path).catch(() => undefined)
       return stats && toEntry(index + path, stats)
     }
-    for (const [directoryPath, paths] of Map.groupBy(output.split('\n').filter(Boolean), (path) => dirname(path))) {
+    for (const [directoryPath, paths] of groupBy(output.split('\n').filter(Boolean), (path) => dirname(path))) {
       signal.throwIfAborted()
       const directory = await readEntry(directoryPath)
       for (const file of await Promise.all(paths.map(readEntry))) {

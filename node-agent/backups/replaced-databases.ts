@@ -4,6 +4,7 @@
  */
 import { basename, dirname } from 'node:path'
 import type { Baseline } from '../../crds/backup/volume-backup.ts'
+import { groupBy } from '../../lib/util/group-by.ts'
 import { hash, hashIdentity, predates, wasUpdated } from './file-history.ts'
 import type { PagedFile } from './paged-files.ts'
 
@@ -35,6 +36,8 @@ const SIZE_RADIX = 36
 const SHRUNK_RATIO = 0.5
 const MIN_RECREATED = 2
 const MIN_NAMESAKES = 4
+/** A later write is an update. A new PostgreSQL can be ready 400 ms after it has created its first file. */
+const WRITE_MS = 200
 /** A file that is written for longer is not a copy in progress. */
 const LONG_USE_MS = 3_600_000
 
@@ -49,7 +52,7 @@ export function compareDatabases(pagedFiles: readonly PagedFile[], baseline: Bas
 function compare(file: PagedFile, earlier: Sampled | undefined, baseline: Baseline | undefined): File {
   const hasSurvived = baseline !== undefined && (earlier?.identity === hashIdentity(file) || predates(file, baseline))
   // A move resets the birth time, which hides earlier updates.
-  const isDatabaseFile = wasUpdated(file) || (hasSurvived && earlier !== undefined)
+  const isDatabaseFile = wasUpdated(file, WRITE_MS) || (hasSurvived && earlier !== undefined)
   return { ...file, earlier, hasSurvived, isDatabaseFile }
 }
 
@@ -120,7 +123,7 @@ function chooseSample(files: readonly File[]): File[] {
 
 /** Takes files from each subdirectory in turn, so that a large one does not fill the sample. */
 function takeTurns(files: readonly File[], depth = 0): File[] {
-  const bySubdirectory = Map.groupBy(files, ({ path }) => dirname(path).split('/')[depth])
+  const bySubdirectory = groupBy(files, ({ path }) => dirname(path).split('/')[depth])
   const queues = [...bySubdirectory]
     .slice(0, SAMPLE_SIZE)
     .map(([name, group]) => (name === undefined ? group : takeTurns(group, depth + 1)))
