@@ -74,7 +74,7 @@ function isScratch(registry: Registry, { metadata }: Claim): boolean {
 }
 
 /** A pod also owns the claim of a replica that its StatefulSet has removed, but that name begins with the template's. */
-function isEphemeral(metadata: Claim['metadata']): boolean {
+export function isEphemeral(metadata: Claim['metadata']): boolean {
   const owner = controllerOf(metadata)
   return owner?.kind === Pod.kind && metadata.name.startsWith(`${owner.name}-`)
 }

@@ -10,6 +10,7 @@ import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
+import { recordUserRemoval } from '../registry/history/removed-users.ts'
 import { startReconciler } from '../registry/reconciler.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import {
@@ -63,6 +64,8 @@ async function completeRevocation(registry: Registry, secret: ApiObject, log: Lo
       const { namespace, name } = binding.metadata
       log.info({ user: holder.user, namespace, binding: name }, 'removed a deleted user from a binding')
     })
+    // This comes last, because the deletion of a namespace may have moved a binding into the history meanwhile.
+    await recordUserRemoval(registry, holder.user)
   }
   await registry.update(locateSecret(secret), withoutFinalizer, undefined).catch(ignoreStatus(404))
 }

@@ -129,7 +129,10 @@ const RECREATION_NOTES: ReadonlyMap<string, string> = new Map([
   ['batch/v1 Job', 'The Job runs again from the start.'],
   ['flotilla.dev/v1 Machine', 'Its credentials are not restored; join the machine again.'],
   ['flotilla.dev/v1 Unit', 'The unit is scheduled again, and its files on the previous machine do not move with it.'],
-  ['v1 Namespace', 'Except for Secrets, its objects and their history are not restored; only a backup has them.'],
+  [
+    'v1 Namespace',
+    'Its workloads and other objects are not restored; only a backup has them. "flotilla volume revert" brings back its claims.',
+  ],
   ['v1 Node', 'Its credentials are not restored; join the machine again.'],
   ['v1 PersistentVolume', 'Volume data is not restored if it was erased with the volume.'],
   ['v1 Pod', 'The pod is scheduled again. Its logs, container files and emptyDir volumes are not restored.'],

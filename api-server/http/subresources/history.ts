@@ -1,12 +1,13 @@
 /** The `revisions` and `undo` subresources. They take the permissions of the object itself, not their own. */
 import * as z from 'zod'
 import { Namespace, Secret } from '../../../crds/index.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { REVISIONS, UNDO, type UndoRequest } from '../../../lib/history/api.ts'
 import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
 import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
 import { describeHistory } from '../../registry/history/describe.ts'
-import { recoverSecrets } from '../../registry/history/namespace-secrets.ts'
+import { type NamespaceRecovery, recoverContent } from '../../registry/history/namespace-content.ts'
 import { openTimeline } from '../../registry/history/timeline.ts'
 import { revisionNotKept, type UndoOutcome, undo } from '../../registry/history/undo.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
@@ -33,7 +34,7 @@ const NO_STORE = { 'cache-control': 'no-store' }
 export async function getRevisions(call: Call): Promise<void> {
   const place = objectRefOf(call)
   const [limit, revision] = [positiveInteger(call.query, 'limit'), positiveInteger(call.query, 'revision')]
-  const timeline = await openTimeline(call.registry, place, readsAllSecrets(call))
+  const timeline = await openTimeline(call.registry, place, readsAllNamespaces(call, place.kind))
   const stamps = timeline.stamps.filter((stamp) => revision === undefined || stamp.revision === revision)
   if (revision !== undefined && stamps.length === 0) throw revisionNotKept(place, timeline, revision)
   const selected = stamps.slice(-(limit ?? 0))
@@ -51,8 +52,8 @@ function secretLookupOf(call: Call): FindSecret | undefined {
 }
 
 /** A role in one namespace is not enough, because it may be that of a later tenant of the same name. */
-function readsAllSecrets({ access, request }: Call): boolean {
-  return permissionsOf(access.caller(request.raw).identity, access).canRead(Secret)
+function readsAllNamespaces({ access, request }: Call, kind: Kind): boolean {
+  return permissionsOf(access.caller(request.raw).identity, access).canRead(kind)
 }
 
 function positiveInteger(query: URLSearchParams, name: string): number | undefined {
@@ -79,11 +80,15 @@ export async function postUndo(call: Call): Promise<void> {
   const notes = [...result.notes]
   if (target.kind.key === Namespace.key && formerUid !== undefined) {
     const { name: namespace } = objectRefOf(call)
-    const undoDeletion = async (name: string): Promise<void> => {
-      await undoAsCaller({ ...call, target: { ...target, kind: Secret, namespace, name } }, {}, false)
+    const recovery: NamespaceRecovery = {
+      namespace,
+      formerUid,
+      isDryRun: dryRun,
+      readsAllNamespaces: (kind) => readsAllNamespaces(call, kind),
+      undo: (kind, name, choice) =>
+        undoAsCaller({ ...call, target: { ...target, kind, namespace, name } }, choice, false),
     }
-    const recovery = { namespace, formerUid, readsAllSecrets: readsAllSecrets(call), isDryRun: dryRun, undoDeletion }
-    notes.push(...(await recoverSecrets(registry, recovery)))
+    notes.push(...(await recoverContent(registry, recovery)))
   }
   sendBytes(call.reply, 200, toJson({ ...result, notes }), NO_STORE)
 }
@@ -98,6 +103,6 @@ function undoAsCaller(call: Call, body: UndoRequest, dryRun: boolean): Promise<U
     return { ...requesterOf(call), guard, dryRun, ownership: updatedBy({ manager: 'flotilla-undo' }) }
   }
   const place = objectRefOf(call)
-  const secrets = { findSecret: secretLookupOf(call), readsAllSecrets: readsAllSecrets(call) }
-  return undo(registry, { ...body, place, authorize, ...secrets })
+  const visibility = { findSecret: secretLookupOf(call), readsAllNamespaces: readsAllNamespaces(call, place.kind) }
+  return undo(registry, { ...body, place, authorize, ...visibility })
 }

@@ -73,6 +73,12 @@ function newestWithin(revisions: readonly StoredRevision[], limits: HistoryLimit
   return kept
 }
 
+export function planUserRemoval({ objectKey, modified, ...stored }: Log, user: string): Transaction {
+  const key = logKey(objectKey)
+  const value: LogValue = { ...stored, removedUsers: [...(stored.removedUsers ?? []), user] }
+  return { compare: [{ key, modified }], operations: [{ do: 'put', key, value: Buffer.from(JSON.stringify(value)) }] }
+}
+
 export function planRemoval({ objectKey, modified, revisions }: Log): Transaction {
   const key = logKey(objectKey)
   return { compare: [{ key, modified }], operations: [{ do: 'delete', key }, ...deleteContent(objectKey, revisions)] }

@@ -3,7 +3,7 @@
  * replaced revision into the object's log, in the same transaction. All other writes keep the stamp as it is.
  */
 
-import { Namespace, Secret } from '../../../crds/index.ts'
+import { Namespace, PersistentVolumeClaim } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { hasSameContent } from '../../../lib/history/content.ts'
@@ -15,6 +15,7 @@ import {
   type Transaction,
   type Writes,
 } from '../../store/store.ts'
+import { isEphemeral } from '../claims-in-use.ts'
 import { commitTransaction } from '../commit.ts'
 import { isDeleting } from '../deletion.ts'
 import { type Entry, managedFieldsOf, type ObjectLocation, objectOf, storedForm, storeKey } from '../entry.ts'
@@ -23,8 +24,8 @@ import { storedEntries } from '../managed-fields/ownership.ts'
 import { type Subresource, timestamp } from '../prepare.ts'
 import type { Origin } from '../writes.ts'
 import { HISTORY_LIMITS, planArchive, type ReplacedRevision } from './archive.ts'
-import { logKey, MAX_OVERHEAD_BYTES, type Stamp, type StoredRevision } from './records.ts'
-import { untrackedReason } from './tracking.ts'
+import { type Log, logKey, MAX_OVERHEAD_BYTES, type Stamp, type StoredRevision } from './records.ts'
+import { isDefaultAccount, isKeptWithNamespace, untrackedReason } from './tracking.ts'
 
 /** What a write adds to the history. */
 export interface Recording {
@@ -81,8 +82,7 @@ export class HistoryRecorder {
   /** A deletion is recorded when it is requested, not when the last finalizer is removed. */
   deleted(place: ObjectLocation, entry: Entry, before: ApiObject, origin: Origin): Recording {
     const isAutomatic = this.#isAutomatic(origin, before)
-    // A controller cannot generate the same key again, so its Secrets are kept too.
-    const needsStamp = isAutomatic && !this.#outlivesNamespace(place)
+    const needsStamp = isAutomatic && !this.#isNeededForRecovery(place, before)
     if (!isRecorded(place.kind, entry, before, needsStamp)) return { stamp: entry.stamp }
     const stamp = this.current(place, entry)
     const deletion = newStamp(stamp.revision + 1, 'Deleted', origin, isAutomatic)
@@ -95,10 +95,10 @@ export class HistoryRecorder {
     return log && this.isInScope(log.objectKey, log.scope) ? log.revisions : []
   }
 
-  /** The revisions of a Secret that was deleted with an earlier namespace of the same name. */
-  formerRevisions(place: ObjectLocation): readonly StoredRevision[] {
+  /** The log of an object that was deleted with an earlier namespace of the same name. */
+  formerLog(place: ObjectLocation): Log | undefined {
     const log = this.#feed.logs.get(storeKey(place.kind, place.namespace, place.name))
-    return log?.outlivesNamespace && !this.isInScope(log.objectKey, log.scope) ? log.revisions : []
+    return log?.outlivesNamespace && !this.isInScope(log.objectKey, log.scope) ? log : undefined
   }
 
   /** The revision of a stored object. It has no stamp if a controller created it or an earlier release wrote it. */
@@ -183,9 +183,15 @@ export class HistoryRecorder {
     return { objectKey, scope, changedMs: Date.now(), stamp, deletion, content, outlivesNamespace }
   }
 
-  /** Whether the object is a Secret of a namespace that is being deleted. It may be the only key to retained data. */
+  /** Whether the deletion is recorded although no user has written the object, such as a generated key or claim. */
+  #isNeededForRecovery(place: ObjectLocation, { metadata }: ApiObject): boolean {
+    if (place.kind.key === PersistentVolumeClaim.key) return !isEphemeral(metadata)
+    return this.#outlivesNamespace(place) && !isDefaultAccount(place.kind, place.name)
+  }
+
+  /** Whether the object's namespace is being deleted, and the object is needed to bring it back. */
   #outlivesNamespace({ kind, namespace: name }: ObjectLocation): boolean {
-    if (kind.key !== Secret.key) return false
+    if (!isKeptWithNamespace(kind)) return false
     const namespace = this.#feed.cache(Namespace).entries.get(`-/${name}`)
     return namespace !== undefined && isDeleting(namespace)
   }

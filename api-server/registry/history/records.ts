@@ -28,8 +28,10 @@ export interface LogValue {
   readonly changedMs: number
   /** Oldest first. */
   readonly revisions: readonly StoredRevision[]
-  /** Set for a Secret that was deleted with its namespace. Its log is kept although its scope has ended. */
+  /** Set for an object that was deleted with its namespace. Its log is kept although its scope has ended. */
   readonly outlivesNamespace?: true | undefined
+  /** For such a RoleBinding, the users that have been removed since. */
+  readonly removedUsers?: readonly string[] | undefined
 }
 
 export interface Log extends LogValue {
@@ -95,8 +97,9 @@ export class LogCache {
 /** A damaged log counts as empty, because it must not stop the feed or block writes to its object. */
 function parseLog(value: Uint8Array): LogValue {
   try {
-    const { scope, changedMs, revisions, outlivesNamespace } = JSON.parse(Buffer.from(value).toString()) as LogValue
-    return { scope, changedMs, outlivesNamespace, revisions: revisions.filter(({ bytes }) => bytes >= 0) }
+    const stored = JSON.parse(Buffer.from(value).toString()) as LogValue
+    const { scope, changedMs, revisions, outlivesNamespace, removedUsers } = stored
+    return { scope, changedMs, outlivesNamespace, removedUsers, revisions: revisions.filter(({ bytes }) => bytes >= 0) }
   } catch {
     return { scope: '', changedMs: 0, revisions: [] }
   }

@@ -18,6 +18,8 @@ export interface Timeline {
   readonly current: number | undefined
   /** Whether the earlier revisions belong to a deleted namespace of the same name. */
   readonly isOfFormerNamespace: boolean
+  /** The users to whom those revisions no longer grant access. */
+  readonly removedUsers: readonly string[]
   /** The object as of a revision, in the requested version. Undefined if its content is not kept. */
   read(revision: number): Promise<Entry | undefined>
 }
@@ -27,12 +29,12 @@ export const subjectOf = ({ kind, name }: ObjectLocation): string => `${qualifie
 
 /**
  * Throws 404 if there is neither an object nor a log, and 405 for an object that never has a history. Only a caller who
- * `readsAllSecrets`, in every namespace, finds those that were deleted with a namespace.
+ * `readsAllNamespaces`, for this kind, finds the objects that were deleted with a namespace.
  */
 export async function openTimeline(
   registry: Registry,
   place: ObjectLocation,
-  readsAllSecrets = false,
+  readsAllNamespaces = false,
 ): Promise<Timeline> {
   const { kind, namespace, name } = place
   await registry.cacheSync.ensure()
@@ -40,9 +42,9 @@ export async function openTimeline(
   const untracked = untrackedReason(kind, cached && objectOf(cached))
   if (untracked !== undefined)
     throw new StatusError(405, 'MethodNotAllowed', `${subjectOf(place)} has no history: ${untracked}`, {})
-  const former = readsAllSecrets ? registry.history.formerRevisions(place) : []
-  const isOfFormerNamespace = former.length > 0
-  const earlier = isOfFormerNamespace ? former : registry.history.storedRevisions(place)
+  const former = readsAllNamespaces ? registry.history.formerLog(place) : undefined
+  const isOfFormerNamespace = former !== undefined
+  const earlier = former?.revisions ?? registry.history.storedRevisions(place)
   if (cached === undefined && earlier.length === 0) {
     const details = { name, ...(kind.group !== '' && { group: kind.group }), kind: kind.plural }
     throw new StatusError(404, 'NotFound', `${subjectOf(place)} not found, and no history of it is kept`, details)
@@ -62,6 +64,7 @@ export async function openTimeline(
     state,
     live,
     isOfFormerNamespace,
+    removedUsers: former?.removedUsers ?? [],
     current: current?.revision,
     stamps: [...earlier.map(({ bytes: _bytes, ...stamp }) => stamp), ...(current ? [current] : [])],
     read: (revision) => {
@@ -74,7 +77,7 @@ export async function openTimeline(
 
 /** The revision before the last change by a user, or the last one of a deleted object. */
 export function defaultTarget({ state, stamps, isOfFormerNamespace }: Timeline): number | undefined {
-  // The namespace may have another tenant now, whose Secret gets the earlier values only if their revision is named.
+  // The namespace may have another tenant now, whose object gets the earlier values only if their revision is named.
   if (isOfFormerNamespace && state !== 'Deleted') return undefined
   const undone = state === 'Present' ? stamps.findLastIndex(({ automatic }) => !automatic) : stamps.length
   return stamps.slice(0, Math.max(undone, 0)).findLast(({ action }) => action !== 'Deleted')?.revision

@@ -1,9 +1,11 @@
 /** Decides which objects have a history. */
 
 import { isCredentialSecret } from '../../../crds/access/credential-secret.ts'
+import { NetworkPolicy, PersistentVolumeClaim, Role, RoleBinding, Secret, ServiceAccount } from '../../../crds/index.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
+import { LimitRange, ResourceQuota } from '../../../crds/kubernetes/quota.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 
 const UNTRACKED_RESOURCES: ReadonlySet<string> = new Set([
@@ -26,6 +28,34 @@ const GENERATED_RESOURCES: ReadonlySet<string> = new Set([
   'replicasets.apps',
   'units.flotilla.dev',
 ])
+
+interface ContentKind {
+  readonly kind: Kind
+  readonly plural: string
+  /** Access is restored only if all protection has been. */
+  readonly purpose?: 'Protection' | 'Access'
+}
+
+/** What the undo of a namespace restores, in this order. A new quota refuses objects until its usage is computed. */
+export const NAMESPACE_CONTENT: readonly ContentKind[] = [
+  { kind: Secret, plural: 'Secrets' },
+  { kind: ServiceAccount, plural: 'ServiceAccounts', purpose: 'Protection' },
+  { kind: NetworkPolicy, plural: 'NetworkPolicies', purpose: 'Protection' },
+  { kind: LimitRange, plural: 'LimitRanges', purpose: 'Protection' },
+  { kind: Role, plural: 'Roles' },
+  { kind: ResourceQuota, plural: 'ResourceQuotas', purpose: 'Protection' },
+  { kind: RoleBinding, plural: 'RoleBindings', purpose: 'Access' },
+]
+
+/** Whether the history of the kind is kept after the deletion of a namespace. A claim returns with its data. */
+export function isKeptWithNamespace({ key }: Kind): boolean {
+  return key === PersistentVolumeClaim.key || NAMESPACE_CONTENT.some(({ kind }) => kind.key === key)
+}
+
+/** The server creates this account in every namespace. */
+export function isDefaultAccount(kind: Kind, name: string): boolean {
+  return kind.key === ServiceAccount.key && name === 'default'
+}
 
 /** Why the object has no history, or undefined if it has one. Without `object`, checks only the kind. */
 export function untrackedReason(kind: Kind, object: ApiObject | undefined): string | undefined {

@@ -15,6 +15,7 @@ import { requireNamespace } from '../namespaces.ts'
 import type { Registry } from '../registry.ts'
 import type { WriteOptions, WriteResult } from '../writes.ts'
 import { describeChanges, NO_CHANGES, summarizeService } from './describe.ts'
+import { withoutRemovedUsers } from './removed-users.ts'
 import { explainResizeUndo } from './resized-pod.ts'
 import { defaultTarget, openTimeline, subjectOf, type Timeline } from './timeline.ts'
 
@@ -23,8 +24,8 @@ export interface UndoTarget extends UndoRequest {
   /** Throws unless the caller may use the verb. */
   readonly authorize: (verb: 'create' | 'update') => WriteOptions
   readonly findSecret: FindSecret | undefined
-  /** Whether the caller may list the Secrets of all namespaces. */
-  readonly readsAllSecrets: boolean
+  /** Whether the caller may list the kind in all namespaces. */
+  readonly readsAllNamespaces: boolean
 }
 
 export interface UndoOutcome {
@@ -41,14 +42,15 @@ type Write = (edit: (object: ApiObject) => ApiObject) => Promise<WriteResult>
 /** Throws 404 for a revision that is not kept, 409 if the object changes meanwhile, and the errors of the write. */
 export async function undo(registry: Registry, request: UndoTarget): Promise<UndoOutcome> {
   const { place } = request
-  const timeline = await openTimeline(registry, place, request.readsAllSecrets)
+  const timeline = await openTimeline(registry, place, request.readsAllNamespaces)
   const live = timeline.live && objectOf(timeline.live)
   const allowed = request.authorize(live ? 'update' : 'create')
   const { to, entry } = await chooseRevision(timeline, request)
   const merged = live && (await keepLaterChanges(timeline, request, entry, live))
-  const earlier = merged?.object ?? (live ? objectOf(entry) : await withFinalState(timeline, objectOf(entry)))
-  if (live && hasSameContent(live, earlier))
-    return { result: { action: 'Unchanged', to, ...NO_CHANGES, notes: merged?.notes ?? [] } }
+  const notes = [...(merged?.notes ?? [])]
+  const chosen = merged?.object ?? (live ? objectOf(entry) : await withFinalState(timeline, objectOf(entry)))
+  const earlier = withoutRemovedUsers(chosen, timeline.removedUsers, notes)
+  if (live && hasSameContent(live, earlier)) return { result: { action: 'Unchanged', to, ...NO_CHANGES, notes } }
   const ownership = earlierOwnership(entry, merged ? ['status', 'scale'] : ['status'])
   const options = { ...allowed, restored: to, ...(ownership && { ownership }) }
   const write: Write = (edit) => {
@@ -62,7 +64,7 @@ export async function undo(registry: Registry, request: UndoTarget): Promise<Und
     }
     return registry.update(place, change, undefined, options)
   }
-  const notes = [...(merged?.notes ?? []), ...restoreNotes(earlier, live)]
+  notes.push(...restoreNotes(earlier, live))
   const written = await (typeKeyOf(earlier) === 'v1 Service' ? writeService(write, notes) : write((object) => object))
   if (live && !merged && timeline.stamps.at(-1)?.automatic)
     notes.push('A controller, such as an autoscaler, made the last change and may make it again.')

@@ -1,9 +1,11 @@
-/** What undo brings back or keeps so that data stays usable: a namespace's Secrets, and a volume's annotations. */
+/** What undo brings back or keeps so that data stays usable: a namespace's Secrets and rules, and a volume's annotations. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { sweepHistory } from '../../../api-server/registry/history/retention.ts'
+import { editableContent } from '../../../lib/history/content.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { type Json, NAMESPACES, RBAC } from '../../support/api/raw-api.ts'
+import { createUser, type TestUser } from '../../support/auth/team.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'
 import { base64, historyClient } from './client.ts'
@@ -74,6 +76,85 @@ test("only a reader of all Secrets finds those of a deleted namespace, and not t
   await admin.undo(regenerated, { to: 1 })
   await admin.undo(old)
   assert.equal(await readKeys(), [base64('earlier'), base64('earlier')])
+})
+
+const POLICIES = '/apis/networking.k8s.io/v1/namespaces'
+const POD_RULES = [{ apiGroups: [''], resources: ['pods'], verbs: ['list'] }]
+const usersOf = (...names: string[]) => names.map((name) => ({ kind: 'User', name }))
+const listNames = async (collection: string) =>
+  (await admin.get(collection)).items.map(({ metadata }: Json) => metadata.name)
+const addUser = (name: string, namespace: string) =>
+  createUser({ kubeconfig: api.kubeconfigPath }, name, { role: 'edit', namespace })
+const mayList = async (user: TestUser, namespace: string) =>
+  (await runCommand(['get', 'pods', '-n', namespace], user)).code === 0
+
+test("undo of a tenant's namespace restores its limits and access, except that of removed users", async () => {
+  const labels = { 'pod-security.kubernetes.io/enforce': 'restricted' }
+  const namespace = await admin.create(NAMESPACES, { metadata: { name: 'team', labels } })
+  const [roles, bindings] = [`${RBAC}/namespaces/team/roles`, `${RBAC}/namespaces/team/rolebindings`]
+  const metadata = { name: 'own' }
+  const account = `${namespace}/serviceaccounts/default`
+  await until(async () => (await api.request('GET', account)).code === 200, { what: 'the default account' })
+  await admin.patch(account, { automountServiceAccountToken: false })
+  const paths = [
+    account,
+    await admin.create(`${namespace}/serviceaccounts`, { metadata }),
+    await admin.create(`${namespace}/resourcequotas`, { metadata, spec: { hard: { pods: '2' } } }),
+    await admin.create(`${namespace}/limitranges`, {
+      metadata,
+      spec: { limits: [{ type: 'Pod', max: { cpu: '1' } }] },
+    }),
+    await admin.create(`${POLICIES}/team/networkpolicies`, { metadata, spec: { podSelector: {} } }),
+    await admin.create(roles, { metadata, rules: POD_RULES }),
+  ]
+  const subjects = usersOf('ann', 'bob', 'external')
+  const shared = await admin.create(bindings, { metadata, subjects, roleRef: { kind: 'Role', name: 'own' } })
+  const ann = await addUser('ann', 'team')
+  await addUser('bob', 'team')
+  const readAll = () => Promise.all([namespace, ...paths].map(async (path) => editableContent(await admin.get(path))))
+  const before = await readAll()
+
+  await deleteNamespace(namespace)
+  assert.is((await flotilla('user', 'remove', 'bob')).code, 0)
+  const namesake = await addUser('bob', 'default')
+  await sweepHistory(api.registry, Date.now())
+  const { stdout } = await flotilla('undo', 'namespace/team')
+  assert.match(stdout, 'flotilla:user:bob is not restored: all of its users were removed (bob)')
+  assert.equal(await readAll(), before)
+  assert.equal(
+    (await admin.get(shared)).subjects.map(({ name }: Json) => name),
+    ['ann', 'external'],
+  )
+  assert.equal([await mayList(ann, 'team'), await mayList(namesake, 'team')], [true, false])
+  assert.match((await flotilla('undo', 'rolebinding/flotilla:user:bob', '-n', 'team')).stderr, 'were removed')
+})
+
+test("undo of a namespace grants no access beyond the caller's, and none without the earlier limits", async () => {
+  const rules = [
+    { apiGroups: ['', 'rbac.authorization.k8s.io'], resources: ['namespaces', 'rolebindings'], verbs: ['*'] },
+  ]
+  const metadata = { name: 'porter' }
+  await admin.create(`${RBAC}/clusterroles`, { metadata, rules })
+  const grant = (name: string, user: string) => ({
+    metadata: { name },
+    subjects: usersOf(user),
+    roleRef: { kind: 'ClusterRole', name },
+  })
+  await admin.create(`${RBAC}/clusterrolebindings`, grant('porter', 'porter'))
+  const porter = historyClient(() => api, as('porter'))
+  const namespace = await admin.create(NAMESPACES, { metadata: { name: 'guarded' } })
+  const bindings = `${RBAC}/namespaces/guarded/rolebindings`
+  for (const role of ['porter', 'admin']) await admin.create(bindings, grant(role, 'guest'))
+  await deleteNamespace(namespace)
+  assert.match((await porter.undo(namespace)).notes.join(), /RoleBinding admin is not restored: .*not currently held/)
+  assert.equal(await listNames(bindings), ['porter'])
+
+  await admin.create(`${POLICIES}/guarded/networkpolicies`, { metadata, spec: { podSelector: {} } })
+  await deleteNamespace(namespace)
+  assert.match((await porter.undo(namespace)).notes.join(), 'its users would have fewer limits')
+  assert.equal(await listNames(bindings), [])
+  assert.is((await flotilla('undo', 'networkpolicy/porter', '-n', 'guarded')).code, 0)
+  assert.is((await flotilla('undo', 'rolebinding/porter', '-n', 'guarded')).code, 0)
 })
 
 test("undo keeps the system's annotations of a volume, also unknown ones, and restores its setting", async () => {
