@@ -10,7 +10,7 @@ import {
   VolumeTransfer,
 } from '../../crds/machine/volume-transfer.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
-import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import type { ApiReader, ApiWriter, HistoryReader } from '../../lib/client/client.ts'
 import type { ControllerDeps } from '../../lib/controller/controller.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { DEFAULT_CLASS, directoryFor } from '../persistent-volumes/plan.ts'
@@ -20,12 +20,15 @@ import type { Step } from './steps.ts'
 import { isAbandoned } from './stop-pods.ts'
 
 export interface Context extends Pick<ControllerDeps, 'events'> {
-  readonly client: ApiReader & ApiWriter
+  readonly client: ApiReader & HistoryReader & ApiWriter
   readonly observed: Observed
   readonly call: { readonly namespace: string; readonly signal: AbortSignal }
 }
 
-type ClaimTemplate = Partial<NonNullable<NonNullable<VolumeBackup['status']>['claim']>>
+type ClaimTemplate = Partial<NonNullable<NonNullable<VolumeBackup['status']>['claim']>> & {
+  /** The spec of a deleted claim, which takes precedence. Most of its fields cannot be set later. */
+  readonly spec?: PersistentVolumeClaim['spec']
+}
 
 const GIB = 2 ** 30
 
@@ -103,6 +106,7 @@ async function createClaim(transfer: Transfer, leader: Transfer, context: Contex
       accessModes,
       storageClassName,
       resources: { requests: { storage } },
+      ...template.spec,
       volumeName: targetVolumeName(transfer),
     },
   }
@@ -122,7 +126,23 @@ async function chooseTemplate(transfer: Transfer, context: Context): Promise<Cla
   const kept = findKeptVolume(transfer.status?.targetVolume, context.observed)
   if (kept === undefined) return await readBackupTemplate(transfer, context)
   const { capacity, accessModes, storageClassName = '' } = kept.spec
-  return { storage: String(capacity?.storage), storageClassName, ...(accessModes && { accessModes }) }
+  const ofVolume = { storage: String(capacity?.storage), storageClassName, ...(accessModes && { accessModes }) }
+  const deleted = await readDeletedClaim(transfer, context)
+  if (deleted === undefined) return ofVolume
+  const { labels, annotations } = deleted.metadata
+  return { ...ofVolume, labels, annotations, spec: deleted.spec }
+}
+
+/** The claim as of its deletion, without the fields that the system maintains. Undefined if its history is gone. */
+async function readDeletedClaim(
+  { spec }: Transfer,
+  { client, call }: Context,
+): Promise<PersistentVolumeClaim | undefined> {
+  const { claimName = '' } = spec
+  const history = await client.getHistory(PersistentVolumeClaim, claimName, call).catch(ignoreApiError(404))
+  if (history?.state !== 'Deleted' || history.undoTo === undefined) return undefined
+  const { revisions } = await client.getHistory(PersistentVolumeClaim, claimName, { ...call, revision: history.undoTo })
+  return revisions[0]?.object as PersistentVolumeClaim | undefined
 }
 
 async function readBackupTemplate({ spec }: Transfer, { client, call }: Context): Promise<ClaimTemplate> {

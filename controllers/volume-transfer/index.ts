@@ -7,7 +7,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import type { ApiReader, ApiWriter, HistoryReader } from '../../lib/client/client.ts'
 import { createInformer, type Informer, keyOf, namespaceOf } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
@@ -37,7 +37,7 @@ const WORKLOAD_INFORMERS = [
 type WorkloadInformers = Record<(typeof WORKLOAD_INFORMERS)[number], Pick<Informer<Workload>, 'list'>> & BudgetSources
 
 export interface VolumeTransfersOptions extends RebuildOptions, WorkloadInformers {
-  readonly client: ApiReader & ApiWriter
+  readonly client: ApiReader & HistoryReader & ApiWriter
   readonly claims: Informer<PersistentVolumeClaim>
   readonly volumes: Informer<PersistentVolume>
   readonly transfers: Informer<VolumeTransfer>

@@ -9,6 +9,7 @@ import type { Duplex } from 'node:stream'
 import * as z from 'zod'
 import type { ApiObject, Kind, Metadata, ObjectOf } from '../../crds/kind/kind.ts'
 import { ServiceAccount } from '../../crds/kubernetes/index.ts'
+import { type History, REVISIONS } from '../history/api.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { type Credentials, type CredentialsSource, createCredentials } from './credentials.ts'
 import { createTransport, type Query, queryString, type Requests, type Transport } from './transport.ts'
@@ -70,6 +71,10 @@ export interface ApiReader {
   /** A single watch. Most callers should use an informer. */
   watch<K extends Kind>(kind: K, options: ListOptions & WatchOptions): Promise<void>
 }
+export interface HistoryReader {
+  /** The newest revision or, if one is named, that revision with its object. */
+  getHistory(kind: Kind, name: string, options?: ObjectOptions & { readonly revision?: number }): Promise<History>
+}
 export interface ApiWriter {
   create<K extends Kind>(kind: K, object: Draft<K>, options?: CreateOptions): Promise<ObjectOf<K>>
   /** Posts to an action subresource, such as `binding` or `eviction`. */
@@ -80,7 +85,7 @@ export interface ApiWriter {
   delete(kind: Kind, name: string, options?: DeleteOptions): Promise<void>
 }
 /** The calls that consist of one request and one response. */
-export type ObjectClient = Omit<ApiReader, 'watch'> & ApiWriter
+export type ObjectClient = Omit<ApiReader, 'watch'> & HistoryReader & ApiWriter
 
 /** The fields of a kind that determine its paths. */
 export type ResourceLocator = Pick<Kind, 'group' | 'version' | 'plural' | 'scope'>
@@ -136,7 +141,7 @@ export interface UpgradeOptions extends WriteOptions {
   readonly query?: Query
 }
 
-export interface ApiClient extends ApiReader, ApiWriter, Requests, Sockets {
+export interface ApiClient extends ApiReader, HistoryReader, ApiWriter, Requests, Sockets {
   /** Opens a connection to a subresource. The caller owns it. */
   upgrade(kind: Kind, name: string, options: UpgradeOptions): Promise<Duplex>
   createToken(account: string, options: TokenOptions): Promise<IssuedToken>
@@ -200,6 +205,10 @@ export function connect(options: ConnectOptions): ApiClient {
 export function createObjectClient(request: Transport['request']): ObjectClient {
   return {
     get: (kind, name, o) => request('GET', objectPath(kind, name, o), { ...o }),
+    getHistory: (kind, name, { revision, ...o } = {}) => {
+      const query = revision === undefined ? { limit: '1' } : { revision: String(revision) }
+      return request('GET', objectPath(kind, name, { ...o, subresource: REVISIONS }), { ...o, query })
+    },
     list: (kind, o) =>
       request('GET', collectionPath(kind, o), { timeoutMs: scaledTimeout(LIST_TIMEOUT_MS), ...o, query: selectors(o) }),
     create: (kind, object, o) =>

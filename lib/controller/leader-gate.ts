@@ -88,6 +88,7 @@ export function gatedClient(client: ApiClient, run: LeaderGate['run']): ApiClien
   return {
     get: (kind, name, options) => gated(options, (o) => client.get(kind, name, o)),
     list: (kind, options) => gated(options, (o) => client.list(kind, o)),
+    getHistory: (kind, name, options) => gated(options, (o) => client.getHistory(kind, name, o)),
     create: (kind, object, options) => gated(options, (o) => client.create(kind, object, o)),
     post: (kind, name, options) => gated(options, (o) => client.post(kind, name, o)),
     update: (kind, object, options) => gated(options, (o) => client.update(kind, object, o)),

@@ -169,6 +169,7 @@ export class Simulation {
     const observed = this.observe()
     const client = {
       get: async (kind: Kind, name: string) => this.get(kind, name),
+      getHistory: async () => undefined,
       list: async (kind: Kind) => ({ items: this.list(kind) }),
       create: async (kind: Kind, draft: ApiObject) => this.put(kind, draft.metadata.name, draft),
       patch: async (kind: Kind, name: string, { body }: { body: object }) => this.put(kind, name, body),
