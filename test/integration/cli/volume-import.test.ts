@@ -4,7 +4,16 @@ import { createReadStream, existsSync, readdirSync, readFileSync, writeFileSync 
 import { join } from 'node:path'
 import { PassThrough, type Readable } from 'node:stream'
 import * as assert from 'uvu/assert'
-import { PersistentVolume, PersistentVolumeClaim, RoleBinding, VolumeTransfer } from '../../../crds/index.ts'
+import { RESTORES, RESTORES_NAMESPACE } from '../../../crds/backup/server-restores.ts'
+import {
+  DataCopy,
+  Namespace,
+  PersistentVolume,
+  PersistentVolumeClaim,
+  RoleBinding,
+  VolumeTransfer,
+} from '../../../crds/index.ts'
+import { editableContent } from '../../../lib/history/content.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { createOddFiles, describeFiles, shell } from '../../support/backups/odd-files.ts'
 import { type CommandResult, runCommand, startCommand } from '../../support/clients/cli.ts'
@@ -149,6 +158,72 @@ test('an editor reaches only the claims of its namespace, a viewer none, and the
   const hasAll = () =>
     isAudited('erin', 'export', '101') && isAudited('erin', 'import', '101') && isAudited('vera', 'export')
   await until(hasAll, { what: 'the audit records' })
+})
+
+const SLOW = { timeoutMs: 30_000 }
+const CHART = { labels: { 'app.kubernetes.io/managed-by': 'Helm' }, annotations: { 'meta.helm.sh/release-name': 'db' } }
+const readClaim = async (namespace: string) =>
+  editableContent(await fleet.admin.get(PersistentVolumeClaim, 'data', { namespace }))
+
+/** Resolves with the name of its volume. */
+async function installClaim(namespace: string): Promise<string> {
+  await run(`volume import pvc/${namespace}/data --from ${original} -m m1`)
+  await fleet.admin.patch(PersistentVolumeClaim, 'data', { namespace, type: 'merge', body: { metadata: CHART } })
+  return (await claimWorkloads(fleet.admin, namespace).locate('data')).volumeName
+}
+
+async function awaitDeletedCopy(namespace: string, name: string): Promise<void> {
+  const isKept = async () => {
+    const { status } =
+      (await fleet.admin.list(DataCopy, { namespace })).items.find(({ metadata }) => metadata.name === name) ?? {}
+    return status?.role === 'Kept' && status.state === 'Present' && status.report?.volume?.state === 'Deleted'
+  }
+  await until(isKept, { what: `the kept copy in ${namespace}`, ...SLOW })
+}
+
+test('a tenant gets a deleted claim back as it was, also if a restored server has no record of it', async () => {
+  const namespace = 'chart'
+  const volumeName = await installClaim(namespace)
+  const tenant = { kubeconfig: await createUser('tina', 'edit', namespace) }
+  const before = await readClaim(namespace)
+  await fleet.admin.delete(PersistentVolumeClaim, 'data', { namespace })
+  await awaitDeletedCopy(namespace, volumeName)
+  await run('volume revert pvc/chart/data', tenant)
+  assert.equal(await readClaim(namespace), before)
+
+  await fleet.admin.delete(PersistentVolumeClaim, 'data', { namespace })
+  await awaitDeletedCopy(namespace, volumeName)
+  await fleet.admin.delete(DataCopy, volumeName, { namespace })
+  await awaitDeletedCopy(namespace, volumeName)
+  await assertFails('volume revert pvc/chart/data', /predates the namespace/, tenant)
+  const restores = JSON.stringify([{ time: new Date().toISOString(), backupRevision: 1, known: [] }])
+  const body = { metadata: { annotations: { [RESTORES]: restores } } }
+  await fleet.admin.patch(Namespace, RESTORES_NAMESPACE, { type: 'merge', body })
+  await run('volume revert pvc/chart/data', tenant)
+  assert.is(await locate(namespace, 'data'), join(volumes, volumeName))
+})
+
+test("the next tenant of a namespace's name can neither revert to nor discard its data, but an administrator can", async () => {
+  const namespace = 'reused'
+  const volumeName = await installClaim(namespace)
+  const before = await readClaim(namespace)
+  const nextSecondMs = Date.now() + 1_000
+  await fleet.admin.delete(Namespace, namespace)
+  const isGone = async () =>
+    !(await fleet.admin.list(Namespace)).items.some(({ metadata }) => metadata.name === namespace)
+  // A creationTimestamp has whole seconds.
+  await until(async () => Date.now() > nextSecondMs && (await isGone()), { what: 'the deletion', ...SLOW })
+  await fleet.admin.create(Namespace, { metadata: { name: namespace } })
+  const tenant = { kubeconfig: await createUser('nora', 'edit', namespace) }
+  await awaitDeletedCopy(namespace, volumeName)
+
+  await assertFails('volume revert pvc/reused/data', /predates the namespace.*to run: flotilla volume revert/, tenant)
+  await assertFails(`volume discard pvc/reused/data --copy ${volumeName}`, /predates the namespace/, tenant)
+  await run('volume revert pvc/reused/data')
+  assert.equal(await readClaim(namespace), before)
+  await run('volume reset pvc/reused/data', tenant)
+  await run('volume revert pvc/reused/data', tenant)
+  assert.is(await locate(namespace, 'data'), join(volumes, volumeName))
 })
 
 test.run()

@@ -1,0 +1,99 @@
+/** Keeps the users of a namespace from reverting to, or discarding, the data of an earlier namespace of the same name. */
+import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
+import { RESTORES_NAMESPACE, readRestores } from '../../crds/backup/server-restores.ts'
+import { UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
+import { DataCopy, type Namespace, PersistentVolume, VolumeTransfer } from '../../crds/index.ts'
+import type { ApiObject, Author, Kind } from '../../crds/kind/kind.ts'
+import { type Copy, formatDiscardCommand, formatRevertCommand } from '../../lib/data-copies/copies.ts'
+import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
+import { objectOf } from '../registry/entry.ts'
+import { namespaceLocation } from '../registry/namespaces.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { PluginContext } from './dynamic/context.ts'
+import { listStored } from './visible-objects.ts'
+
+const REVERT_ANYWHERE = { verb: 'create', group: VolumeTransfer.group, resource: VolumeTransfer.plural }
+
+export function formerNamespaceAdmission({ registry, authorizer }: PluginContext): AdmissionPlugin {
+  const isAllowedEverywhere = (author: Author): boolean => {
+    const decision = authorizer.decide(author, REVERT_ANYWHERE)
+    return decision.allowed && decision.condition === undefined
+  }
+  const checkRevert = (transfer: VolumeTransfer, author: Author): string | undefined => {
+    const copy = findFormerCopy(transfer, registry)
+    if (copy === undefined) return undefined
+    // The controller adds the other claims of an application to a request, which may be a tenant's.
+    const isAllowed =
+      author.user === CONTROLLERS_USER ? followsFormerCopy(transfer, registry) : isAllowedEverywhere(author)
+    return isAllowed ? undefined : describeRefusal(copy, formatRevertCommand(copy))
+  }
+  const checkDiscard = (next: Copy, copy: Copy, author: Author): string | undefined => {
+    const isRequested = next.spec.discard !== undefined && next.spec.discard !== copy.spec.discard
+    if (!isRequested || !predatesNamespace(copy, registry) || isAllowedEverywhere(author)) return undefined
+    return describeRefusal(copy, formatDiscardCommand(copy))
+  }
+  return {
+    handles: (kind, { operation }) => kind.key === (operation === 'CREATE' ? VolumeTransfer.key : DataCopy.key),
+    validate: (object, { kind, previous, author }) => {
+      if (author === undefined) return
+      const refusal = previous
+        ? checkDiscard(object as Copy, previous as Copy, author)
+        : checkRevert(object as VolumeTransfer, author)
+      if (refusal) throw rejection(kind, object, refusal)
+    },
+  }
+}
+
+function describeRefusal({ metadata, spec }: Copy, command: string): string {
+  const cause = `the copy ${metadata.name} predates the namespace ${spec.owner.namespace}, and may be another tenant's`
+  return `${cause}; ask a user who may create VolumeTransfers in all namespaces to run: ${command}`
+}
+
+function find(registry: Registry, kind: Kind, namespace: string | undefined, name = ''): ApiObject | undefined {
+  const entry = registry.find({ kind, namespace, name })
+  return entry && objectOf(entry)
+}
+
+/** The record of a deleted namespace may be about to return from the system namespace. */
+function findFormerCopy({ metadata, spec }: VolumeTransfer, registry: Registry): Copy | undefined {
+  if (spec.copyName === undefined) return undefined
+  const record =
+    find(registry, DataCopy, metadata.namespace, spec.copyName) ??
+    find(registry, DataCopy, UNIT_BACKUP_NAMESPACE, spec.copyName)
+  const copy = record as Copy | undefined
+  if (copy === undefined || copy.spec.owner.namespace !== metadata.namespace) return undefined
+  return predatesNamespace(copy, registry) ? copy : undefined
+}
+
+function followsFormerCopy({ metadata, spec }: VolumeTransfer, registry: Registry): boolean {
+  const transfers = listStored<VolumeTransfer>(registry, VolumeTransfer, metadata.namespace)
+  const request = transfers.find((other) => other.metadata.uid === spec.group?.name)
+  return request !== undefined && findFormerCopy(request, registry) !== undefined
+}
+
+/**
+ * True unless the copy was created, or became current, in the present Namespace object. The time of its last use would
+ * not prove that, because a machine that was down reports it late.
+ */
+function predatesNamespace({ spec, status }: Copy, registry: Registry): boolean {
+  const entry = registry.find(namespaceLocation(spec.owner.namespace))
+  if (entry === undefined || spec.owner.kind === 'Unit' || status?.role === 'Current') return false
+  const createdMs = Date.parse(objectOf(entry).metadata.creationTimestamp ?? '')
+  const isEarlier = (time: string): boolean => Date.parse(time) < createdMs
+  const volume = find(registry, PersistentVolume, undefined, spec.volumeName)
+  const startTimes = [status?.origin?.time, volume?.metadata.creationTimestamp].filter(
+    (time) => typeof time === 'string',
+  )
+  if (startTimes.length > 0) return startTimes.every(isEarlier)
+
+  // Only the machine knows the copy: its record was deleted with a namespace, or was lost in a restore of the server.
+  const restoreTime = findLastRestoreTime(registry)
+  if (restoreTime === undefined || isEarlier(restoreTime)) return true
+  const lastUsedTime = status?.lastUsedTime ?? status?.report?.volume?.releaseTime
+  return lastUsedTime !== undefined && isEarlier(lastUsedTime)
+}
+
+function findLastRestoreTime(registry: Registry): string | undefined {
+  const entry = registry.find(namespaceLocation(RESTORES_NAMESPACE))
+  return entry && readRestores(objectOf(entry) as Namespace).at(-1)?.time
+}
