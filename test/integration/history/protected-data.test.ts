@@ -2,6 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { sweepHistory } from '../../../api-server/registry/history/retention.ts'
+import { CONTROLLERS_USER } from '../../../crds/access/identity.ts'
 import { editableContent } from '../../../lib/history/content.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { type Json, NAMESPACES, RBAC } from '../../support/api/raw-api.ts'
@@ -155,6 +156,28 @@ test("undo of a namespace grants no access beyond the caller's, and none without
   assert.equal(await listNames(bindings), [])
   assert.is((await flotilla('undo', 'networkpolicy/porter', '-n', 'guarded')).code, 0)
   assert.is((await flotilla('undo', 'rolebinding/porter', '-n', 'guarded')).code, 0)
+})
+
+test('the controller adds a copy of an earlier namespace only to the revert of another such copy', async () => {
+  await admin.create(NAMESPACES, { metadata: { name: 'members' } })
+  const base = '/apis/flotilla.dev/v1/namespaces/members'
+  const beginTimes = { old: '2020-01-01T00:00:00Z', sibling: '2020-01-01T00:00:00Z', own: new Date().toISOString() }
+  for (const [name, time] of Object.entries(beginTimes)) {
+    const owner = { kind: 'PersistentVolumeClaim', namespace: 'members', name }
+    const spec = { owner, machineName: 'm1', volumeName: name }
+    const path = await admin.create(`${base}/datacopies`, { metadata: { name }, spec })
+    await admin.patch(`${path}/status`, { status: { role: 'Kept', origin: { operation: 'Creation', time } } })
+  }
+  const revert = (name: string, group?: object) => ({
+    metadata: { name },
+    spec: { claimName: name, copyName: name, group },
+  })
+  const addSibling = async (name: string): Promise<number> => {
+    const { metadata } = await admin.send('POST', `${base}/volumetransfers`, { body: revert(name) })
+    const body = revert('sibling', { name: metadata.uid, claimNames: [name, 'sibling'] })
+    return (await api.request('POST', `${base}/volumetransfers`, { ...as(CONTROLLERS_USER), body })).code
+  }
+  assert.equal([await addSibling('own'), await addSibling('old')], [403, 201])
 })
 
 test("undo keeps the system's annotations of a volume, also unknown ones, and restores its setting", async () => {
