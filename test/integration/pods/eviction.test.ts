@@ -7,8 +7,10 @@ import { openPressureMonitor, type PressureMonitor } from '../../../node-agent/p
 import { type SmallDisk, smallTmpfs } from '../../support/disks/small-disk.ts'
 import { createFakeClock } from '../../support/fakes/fake-clock.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
+import { copyOn } from '../../support/objects/running-objects.ts'
 import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
@@ -80,6 +82,21 @@ test('disk pressure evicts the pod furthest over its request, frees its space, a
   await clock.advance(60_000)
   await pressure.measure()
   for (const name of ['late', 'small', 'requested', 'critical']) await machine.waitForPod(name, isReady)
+})
+
+test('the full disk of a local volume is a warning while its data is in use, and evicts nothing', async () => {
+  await using local = await smallTmpfs(4)
+  const report = { state: 'Present' as const, paths: [local.directory] }
+  const observe = async (role: 'Current' | 'Kept') => {
+    const listCopies = () => [copyOn('m1', 'pvc/default/data', { role, report })]
+    const evictionHard = 'memory.available<0,nodefs.available<1Mi,imagefs.available<1Mi'
+    const monitor = await openPressureMonitor({ dataDir: tempDir(), evictionHard, listCopies })
+    return { isWarned: monitor.diskWarning()?.message.includes(local.directory) ?? false, pressures: monitor.active() }
+  }
+  assert.not((await observe('Current')).isWarned)
+  local.fill()
+  assert.equal(await observe('Current'), { isWarned: true, pressures: [] })
+  assert.not((await observe('Kept')).isWarned)
 })
 
 test.run()

@@ -5,18 +5,22 @@ import { Readable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
 import { copyPulledImage } from '../../../controllers/drain/copy-image.ts'
+import { createDrainPulls } from '../../../controllers/drain/pull-ahead.ts'
 import { IMAGE_RECOVERY, toImageRecord } from '../../../crds/image/recovery.ts'
 import { CronJob, LoadedImage, Machine, Namespace, Pod, Secret } from '../../../crds/index.ts'
 import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../../crds/kubernetes/compose-labels.ts'
+import { AGENT_FEATURES, IMAGE_PULLS } from '../../../crds/machine/agent-features.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { FleetImage } from '../../../lib/images/listing.ts'
 import { isRegistryOutage } from '../../../lib/images/pulled-copies.ts'
 import { recordName } from '../../../lib/images/record-name.ts'
 import { requestPull } from '../../../lib/images/request-pull.ts'
+import { systemClock } from '../../../lib/time/clock.ts'
 import { machineArchitecture } from '../../../node-agent/machine/facts.ts'
 import { connectAsMachine } from '../../support/api/machine-client.ts'
 import { type CommandResult, runCommand } from '../../support/clients/cli.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
+import { log } from '../../support/log.ts'
 import { buildImageArchive } from '../../support/pods/image-archive.ts'
 import { type ImageRegistry, startImageRegistry } from '../../support/pods/image-registry.ts'
 import { type ExtraMachine, isReady, type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
@@ -121,7 +125,29 @@ test('a privately pulled image is not shared, and a machine cannot record a name
   assert.ok(isApiError(refusal, 403))
 })
 
-test('a drain copies a pulled image for the namespace that could pull it, and for no other', async () => {
+/** Why a drain of m1 keeps a pod of that image running after its first attempt on m2, or '' if the pod may leave. */
+async function prepareDrain(reference: string, imagePullPolicy: string, names = AGENT_FEATURES): Promise<string> {
+  const status = { agentVersion: '1', agentFeatures: { version: '1', names } }
+  const findMachine = (name: string) => ({ metadata: { name }, status }) as Machine
+  const spec = { nodeName: 'm1', containers: [{ name: 'c', image: reference, imagePullPolicy }] }
+  const pod = { metadata: { name: 'drained', uid: 'u', ...IN_DEFAULT }, spec } as Pod
+  let isFinished = false
+  const pulls = createDrainPulls({
+    client: m1.admin,
+    clock: systemClock,
+    log,
+    findMachine,
+    listDestinations: () => [findMachine('m2')],
+    onFinished: () => {
+      isFinished = true
+    },
+  })
+  pulls.sync([pod])
+  await until(() => isFinished, { what: 'the attempt', timeoutMs: 30_000 })
+  return [...pulls.sync([pod]).values()].join()
+}
+
+test('a drain copies an image only in an outage of its registry, and for the namespace that could pull it', async () => {
   const own = await startImageRegistry('app:right')
   const reference = `${own.host}/app@${own.push('app')}`
   const logins = [{ username: 'app', password: 'right', serveraddress: own.host }]
@@ -139,6 +165,8 @@ test('a drain copies a pulled image for the namespace that could pull it, and fo
     signal,
   )
   assert.equal(await pull(m1, 'default'), {})
+  const waitsWithoutCopy = /^m2 cannot pull its image: (?!.*the copy from)/s
+  assert.match(await prepareDrain(reference, 'IfNotPresent'), waitsWithoutCopy)
   await own[Symbol.asyncDispose]()
   const { refusal: outage = '' } = await pull(m2, 'default')
   assert.equal(
@@ -148,7 +176,10 @@ test('a drain copies a pulled image for the namespace that could pull it, and fo
   )
 
   assert.match(await copy('other', 'm1', 'm2').then(() => 'copied', String), 'namespace other may pull')
-  await copy('default', 'm1', 'm2')
+  assert.match(await prepareDrain(reference, 'Always'), waitsWithoutCopy)
+  assert.match(await prepareDrain(reference, 'IfNotPresent', [IMAGE_PULLS]), waitsWithoutCopy)
+  assert.match(await prepareDrain(`${own.host}/absent:1`, 'IfNotPresent'), 'the copy from m1 failed too')
+  assert.is(await prepareDrain(reference, 'IfNotPresent'), '')
   await createPod('copied', 'm2', reference)
   assert.ok(await runningImageId('copied'))
   assert.ok((await pull(m2, 'other')).refusal)
