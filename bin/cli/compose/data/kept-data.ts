@@ -34,11 +34,13 @@ export async function reportKeptData(session: Session, namespace: string, delete
   for (const copy of selectOwn(copies ?? []).filter(isDeleted)) report.note(describe(copy))
 }
 
-/** Takes the pods of the deleted services. The next apply starts them without that data. */
+/** Takes the pods of the deleted services. The machine decides later what it keeps, so this states only the rule. */
 export function warnOfUnmountedData(session: Session, pods: readonly Readonly<Pod>[]): void {
   for (const { metadata, spec } of pods.filter(findUnmountedData)) {
-    const kept = `${spec.nodeName} keeps it for seven days, and names the directory in its Event ContainerFilesKept`
-    createReporter(session).warn(`pod/${metadata.name} had data in a VOLUME outside its volumes; ${kept}`)
+    const lost = `pod/${metadata.name} had data in a VOLUME outside its volumes, and the service will start without it`
+    const erasure = `${spec.nodeName} erases it after seven days, or earlier if its disk fills up`
+    const location = "until then, an administrator finds it in flotilla-files in Docker's data directory"
+    createReporter(session).warn(`${lost}; ${erasure}; ${location}`)
   }
 }
 
