@@ -1,7 +1,12 @@
 /** Warns of the containers' files that stay on a machine if its workloads start elsewhere. */
 import { type Machine, Pod } from '../../crds/index.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import { findUnmountedData, successionKey } from '../../lib/workloads/container-files.ts'
+import {
+  findUnmountedData,
+  listServicesWithData,
+  parseServiceKey,
+  successionKey,
+} from '../../lib/workloads/container-files.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
 import type { ListVisible } from './visible-objects.ts'
 
@@ -9,23 +14,31 @@ const MAX_NAMED = 5
 
 export function describeContainerFiles(machine: Readonly<Machine>, listVisible: ListVisible): string[] {
   const { name } = machine.metadata
-  const keys = (machine.status?.containerFiles ?? []).filter((key) => !key.includes('@'))
+  const keys = (machine.status?.containerFiles ?? []).filter((key) => !/[@#]/.test(key))
   const namespaces = new Set(keys.map((key) => key.split('/')[0]))
   const podsByNamespace = new Map([...namespaces].map((namespace) => [namespace, listVisible<Pod>(Pod, namespace)]))
   const pods = [...podsByNamespace.values()].flatMap((visible) => visible ?? []).filter(isActive)
   const atRisk = pods
     .filter((pod) => pod.spec.nodeName === name && findUnmountedData(pod))
     .map(({ metadata }) => `${metadata.namespace}/${metadata.name}`)
-  const running = new Set(pods.map(successionKey))
-  const stopped = keys.flatMap((key) => {
-    const [namespace, kind, service] = key.split('/')
-    return kind === 'Service' && podsByNamespace.get(namespace) && !running.has(key) ? `${namespace}/${service}` : []
-  })
+  const running = new Set(pods.filter(({ spec }) => spec.nodeName).map(successionKey))
+  const nameIfStopped = (key: string): string | string[] => {
+    const { namespace, service } = parseServiceKey(key) ?? {}
+    return service && podsByNamespace.get(namespace) && !running.has(key) ? `${namespace}/${service}` : []
+  }
+  const withData = listServicesWithData(machine)
+  const tied = withData.flatMap(nameIfStopped)
+  const stopped = keys.filter((key) => !withData.includes(key)).flatMap(nameIfStopped)
   const warnings: string[] = []
   if (atRisk.length > 0)
     warnings.push(
       `these pods have data in an image's VOLUME without a volume, and lose it if they leave ${name}: ` +
         `${abbreviateList(atRisk, MAX_NAMED)}; add the line that "flotilla status" names while ${name} is not cordoned`,
+    )
+  if (tied.length > 0)
+    warnings.push(
+      `these stopped Compose services have data in an image's VOLUME on ${name}, and start on no other machine ` +
+        `unless it is removed: ${abbreviateList(tied, MAX_NAMED)}`,
     )
   if (stopped.length > 0)
     warnings.push(

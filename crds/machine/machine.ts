@@ -196,7 +196,7 @@ export const Machine = defineKind({
           .array(z.string())
           .optional()
           .describe(
-            "Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod. With @HASH, only for a pod of another template.",
+            "Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod. With @HASH, only for a pod of another template. With #data, a Compose service that waits for the machine.",
           ),
         leftBehindData: z
           .array(LeftBehindData)

@@ -482,8 +482,9 @@ spec:
                   items:
                     type: string
                 containerFiles:
-                  description: Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod. With
-                    @HASH, only for a pod of another template.
+                  description: "Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod. With
+                    @HASH, only for a pod of another template. With #data, a Compose service that waits for the
+                    machine."
                   type: array
                   items:
                     type: string

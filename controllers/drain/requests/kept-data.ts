@@ -6,7 +6,7 @@ import { isMirror } from '../../../crds/machine/mirror.ts'
 import { type Copy, findCurrent, ownerKey } from '../../../lib/data-copies/copies.ts'
 import { describeChoices, findSoleDataCopies } from '../../../lib/data-copies/on-machine.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { findUnmountedData } from '../../../lib/workloads/container-files.ts'
+import { findUnmountedData, listServicesWithData, successionKey } from '../../../lib/workloads/container-files.ts'
 import { podName } from '../../../lib/workloads/draining-pods.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { controllerKind } from '../../../lib/workloads/owner-references.ts'
@@ -42,7 +42,10 @@ export function checkKeptData({ remove, moveVolumes }: DrainRequest, observed: O
   )
 }
 
-/** Such a pod stays during a drain, but a removal would end it, and the move of its claims would take it along. */
+/**
+ * Such a pod stays during a drain, but a removal would end it, and the move of its claims would take it along. A Compose
+ * service that is stopped, or waits for the machine, has no pod there.
+ */
 export function checkUnmountedData(request: DrainRequest, { machine, pods = [] }: Observed): Incomplete | undefined {
   if (!isMachineReady(machine)) return undefined
   const leftBehind = [...new Set(machine.status?.leftBehindData?.map(({ workload }) => workload))]
@@ -56,10 +59,13 @@ export function checkUnmountedData(request: DrainRequest, { machine, pods = [] }
     .filter((pod) => isActive(pod) && findUnmountedData(pod) && controllerKind(pod) !== 'DaemonSet' && !isMirror(pod))
     .filter((pod) => request.remove || (request.moveVolumes && hasClaim(pod)))
     .map(podName)
+  const running = new Set(pods.filter((pod) => isActive(pod) && findUnmountedData(pod)).map(successionKey))
+  if (request.remove) names.push(...listServicesWithData(machine).filter((key) => !running.has(key)))
   if (names.length === 0) return undefined
   return fail(
     `the data in the image's VOLUME of ${abbreviateList(names, MAX_NAMED)} would be left behind. ` +
-      `Uncordon ${machine.metadata.name} and mount the volume that "flotilla status" names, or delete the pod to give the data up`,
+      `Uncordon ${machine.metadata.name} and mount the volume that "flotilla status" names while it runs. ` +
+      'To give the data up, run "flotilla compose down SERVICE", or delete a pod that is no Compose service',
   )
 }
 

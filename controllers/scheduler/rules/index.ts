@@ -28,6 +28,7 @@ import { spread } from './spread.ts'
 import { state } from './state.ts'
 import { noExecute, noSchedule, preferNoSchedule } from './taints.ts'
 import { unitPorts } from './unit-ports.ts'
+import { volumeData } from './volume-data.ts'
 
 /** Filters, in the order in which rejections are reported. */
 export const FILTERS: readonly Rule[] = [
@@ -44,6 +45,7 @@ export const FILTERS: readonly Rule[] = [
   machineSelector,
   nodeAffinity,
   claims,
+  volumeData,
   noSchedule,
   noExecute,
   machineOf,

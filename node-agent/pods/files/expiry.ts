@@ -142,10 +142,14 @@ async function findAbandonment(
   // A pod that the agent has evicted stays on the machine, while its service starts on another.
   const eviction = serviceName === undefined ? undefined : findDisruptionTarget(findFinishedPod(record, host)?.status)
   const releasedAtMs = record.releasedAtMs ?? (eviction && Date.parse(eviction.lastTransitionTime ?? ''))
-  const handoverMs = serviceName === undefined ? WORKLOAD_HANDOVER_MS : REPLICA_HANDOVER_MS
-  if (releasedAtMs === undefined || nowMs - releasedAtMs < handoverMs) return undefined
-  const owner = serviceName === undefined ? 'Removed' : await checkOwner(client, record, signal)
-  if (owner !== 'Present') return owner === 'Lost' ? 'Replaced' : 'Removed'
+  if (releasedAtMs === undefined) return undefined
+  const releasedForMs = nowMs - releasedAtMs
+  if (serviceName === undefined) return releasedForMs < WORKLOAD_HANDOVER_MS ? undefined : 'Removed'
+  const owner = await checkOwner(client, record, signal)
+  // Without a delay, because a new service of the same name waits for this machine until then.
+  if (owner === 'Removed') return 'Removed'
+  if (releasedForMs < REPLICA_HANDOVER_MS) return undefined
+  if (owner === 'Lost') return 'Replaced'
   if (!(await hasEndpoints(client, record, signal))) return undefined
   const isSuccessor = (pod: Readonly<Pod>): boolean =>
     successionKey(pod) === key && isActive(pod) && store.find(uidOf(pod), container) === undefined

@@ -26,7 +26,7 @@ import { leaveBehind, listLeftBehind, wasDisplaced } from './left-behind.ts'
 import { attach, prepare, track } from './runs.ts'
 import { type FilesRecord, type FilesStore, openFilesStore } from './store.ts'
 import type { SuccessionHost } from './succession.ts'
-import { findUnmountedDataMessage } from './unmounted.ts'
+import { findUnmountedDataMessage, noteUnmountedData } from './unmounted.ts'
 
 export interface FilesOptions {
   readonly client: ApiClient
@@ -103,9 +103,17 @@ export async function openContainerFiles(options: FilesOptions): Promise<Contain
   }
 }
 
-/** Updates the message of the pod's condition. */
+/** Updates the message of the pod's condition, and its records. */
 async function examine(pod: Readonly<Pod>, state: State, { onChange }: FilesOptions): Promise<void> {
-  const message = await findUnmountedDataMessage(pod, state.store)
+  const { store } = state
+  const message = await findUnmountedDataMessage(pod, store)
+  const mayBeOutdated = ({ podUid, serviceName, hasUnmountedData = false }: FilesRecord): boolean =>
+    podUid === uidOf(pod) && serviceName !== undefined && hasUnmountedData !== (message !== '')
+  for (const record of store.list().filter(mayBeOutdated))
+    await update(record, store, async (current) => {
+      const noted = await noteUnmountedData(current)
+      if (noted !== current) await store.save(noted)
+    })
   if (message === state.messages.get(uidOf(pod))) return
   state.messages.set(uidOf(pod), message)
   onChange()
@@ -153,7 +161,7 @@ async function expire(state: State, options: FilesOptions, signal: AbortSignal):
 async function markReleased(record: FilesRecord, pod: Readonly<Pod> | undefined, store: FilesStore): Promise<void> {
   const nowMs = Date.now()
   if (record.serviceName === undefined && !(await hasVolumeData(record))) return store.remove(record, 'Empty')
-  const marked = wasDisplaced(record, pod) ? await leaveBehind(record, nowMs) : record
+  const marked = wasDisplaced(record, pod) ? await leaveBehind(record, nowMs) : await noteUnmountedData(record)
   await store.save({ ...marked, releasedAtMs: nowMs, ...(record.key === undefined && { retiredAtMs: nowMs }) })
 }
 

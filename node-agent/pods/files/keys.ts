@@ -1,6 +1,6 @@
 /** Lists the workloads whose next pod should start on this machine: its `status.containerFiles`. Pure. */
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { findUnmountedData, replicaKey } from '../../../lib/workloads/container-files.ts'
+import { dataKey, findUnmountedData, replicaKey } from '../../../lib/workloads/container-files.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { FilesRecord } from './store.ts'
 
@@ -17,7 +17,8 @@ export function listKeys(
   const wanted = records.filter(({ retiredAtMs }) => retiredAtMs === undefined)
   const servicesFirst = wanted.toSorted((a, b) => Number(!a.serviceName) - Number(!b.serviceName))
   const keys = servicesFirst.flatMap((record) => findKey(record, podsByUid.get(record.podUid), countEndpoints) ?? [])
-  return [...new Set(keys)].slice(0, MAX_KEYS).sort()
+  const dataKeys = wanted.flatMap(({ key, hasUnmountedData }) => (key && hasUnmountedData ? dataKey(key) : []))
+  return [...new Set([...dataKeys, ...keys])].slice(0, MAX_KEYS).sort()
 }
 
 /** A replica without data must not attract its own replacement, or no rebalance could move it. */

@@ -65,6 +65,8 @@ const FilesRecord = z.object({
   /** The configuration and the image to which the writable layer belongs. Absent if it is not kept. */
   layerKey: z.string().optional(),
   volumes: z.array(KeptVolume),
+  /** Whether a Compose service's `VOLUME` had data when last examined. Stored, so that it is known right after a boot. */
+  hasUnmountedData: z.boolean().optional(),
   /** When the pod left the machine. A successor can take the files over. */
   releasedAtMs: z.number().optional(),
   /** Since when no successor is expected. */

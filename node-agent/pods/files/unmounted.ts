@@ -28,6 +28,13 @@ export async function listUnmountedData(record: FilesRecord): Promise<StoredVolu
   return written
 }
 
+/** Brings `hasUnmountedData` up to date. Returns `record` itself if that changes nothing. */
+export async function noteUnmountedData(record: FilesRecord): Promise<FilesRecord> {
+  if (record.serviceName === undefined) return record
+  const hasUnmountedData = (await listUnmountedData(record)).length > 0
+  return hasUnmountedData === (record.hasUnmountedData ?? false) ? record : { ...record, hasUnmountedData }
+}
+
 /** The message of the pod's condition, or '' if there is no such data. The files of tasks are not expected to last. */
 export async function findUnmountedDataMessage(pod: Readonly<Pod>, store: FilesStore): Promise<string> {
   if (successionKey(pod) === undefined) return ''

@@ -78,6 +78,7 @@ const flotilla = (line: string) => on(server, `${IN_PROJECT}; flotilla ${line} 2
 const listPods = (fields: string) =>
   on(server, `kubectl get pods -n shop -o 'jsonpath={range .items[*]}${fields}{"\\n"}{end}'`)
 const listMachines = () => listPods('{.spec.containers[0].name} {.spec.nodeName}')
+const findMachine = async (name: string) => new RegExp(`^${name} (\\w+)$`, 'm').exec(await listMachines())?.[1]
 
 function writeComposeFile(release: string, mounts: Readonly<Record<string, readonly string[]>>): void {
   const services = NAMES.map((name) => {
@@ -161,7 +162,9 @@ step('the rows survive a crash, a restart, and a stop', async () => {
   assert.is(await listMachines(), machines)
   await addRows()
   await flotilla('compose stop')
-  assert.match(await flotilla('cordon m1 m2'), /stopped Compose services lose their files .*shop\/sqlite/)
+  const warnings = await flotilla('cordon m1 m2')
+  assert.match(warnings, /stopped Compose services lose their files .*shop\/sqlite/)
+  assert.match(warnings, /start on no other machine .*shop\/redis/)
   await flotilla('uncordon m1 m2')
   await flotilla('compose start')
   await addRows()
@@ -177,13 +180,28 @@ step('an update keeps the volumes of the images, and replaces the other files', 
 
 step('a drain leaves the databases in place, and a removal is refused', async () => {
   await untilProblems(WITH_VOLUME.length)
-  const machine = /^redis (\w+)$/m.exec(await listMachines())?.[1]
+  const machine = await findMachine('redis')
   const output = await flotilla(`drain ${machine}`)
   assert.match(output, /staying: .*pod\/shop\/redis-\S+ \(a move would lose the data/)
   assert.match(output, /warning: these pods have data in an image's VOLUME/i)
   assert.match(await flotilla(`machine remove ${machine} --keep-server 2>&1 || true`), 'would be left behind')
   await flotilla(`uncordon ${machine}`)
   await addRows(WITH_VOLUME)
+})
+
+step('a database waits for its cordoned machine, and says why', async () => {
+  const machine = await findMachine('redis')
+  const waits = new RegExp(`VOLUME has data on ${machine} .*flotilla compose -p shop down redis`)
+  await flotilla(`cordon ${machine}`)
+  assert.match(await flotilla('compose up -d --wait --pull never --force-recreate redis 2>&1 || true'), waits)
+  await addRows(['redis'])
+
+  await on(server, `kubectl drain ${machine} --pod-selector ${SERVICE_LABEL}=redis --delete-emptydir-data`)
+  const status = await untilSucceeds(server, 'the problem', 'flotilla status | grep "not scheduled"')
+  assert.match(status, 'VOLUME has data')
+  assert.match(await flotilla('why deployment/redis -n shop 2>&1 || true'), waits)
+  await flotilla(`uncordon ${machine}`)
+  await addRows(['redis'])
 })
 
 step('the added volumes get the rows, which ends the problems', async () => {
@@ -209,8 +227,14 @@ step('data that "kubectl drain" leaves behind is a problem, whose commands bring
   rows.set('redis', (rows.get('redis') ?? 0) - 1)
   await addRows(['redis'])
   await untilProblems(1)
-  const machine = /^redis (\w+)$/m.exec(await listMachines())?.[1]
+  const machine = await findMachine('redis')
+  // With a replica on the other machine, the service goes on. The evicted pod's replacement never starts.
+  await flotilla(`cordon ${machine}`)
+  await flotilla('compose scale redis=2')
+  await on(server, 'kubectl rollout status deployment/redis -n shop --timeout 60s')
+  await flotilla('cordon m1 m2')
   await on(server, `kubectl drain ${machine} --pod-selector ${SERVICE_LABEL}=redis --delete-emptydir-data`)
+  await on(server, 'kubectl scale deployment/redis -n shop --replicas 1')
   const script = 'flotilla status -o json | grep -m 1 "VOLUME was left behind"'
   const message = await untilSucceeds(
     server,
@@ -219,7 +243,7 @@ step('data that "kubectl drain" leaves behind is a problem, whose commands bring
   )
   const [restore = '', giveUp = ''] = Array.from(message.matchAll(/\\"flotilla ([^\\]+)/g), ([, command]) => command)
   assert.match(await flotilla('status -n shop || true'), 'left behind')
-  await flotilla(`uncordon ${machine}`)
+  await flotilla('uncordon m1 m2')
 
   writeComposeFile('2', { ...volumes, redis: ['recovered:/data'] })
   await flotilla('compose up -d --wait --pull never')
@@ -227,6 +251,31 @@ step('data that "kubectl drain" leaves behind is a problem, whose commands bring
   await addRows(['redis'])
   await flotilla(giveUp)
   await untilSucceeds(server, 'the end of the problem', `! ${script}`)
+})
+
+step('down says what the machines keep, and lets a service start without its data', async () => {
+  writeComposeFile('3', { mariadb: ['mariadb-lib:/var/lib'] })
+  await flotilla('compose down redis')
+  await flotilla('compose up -d --wait --pull never --allow-detach redis redis')
+  rows.delete('redis')
+  await addRows(['redis'])
+  await untilProblems(1)
+  const machine = await findMachine('redis')
+  await flotilla(`cordon ${machine}`)
+  const erasure = new RegExp(`had data in a VOLUME .* ${machine} erases it after seven days.* flotilla-files`)
+  assert.match(await flotilla('compose down redis'), erasure)
+  const up = `${IN_PROJECT}; flotilla compose up -d --wait --pull never redis`
+  await untilSucceeds(server, 'a start without the data', up)
+  assert.is.not(await findMachine('redis'), machine)
+  const host = hosts.find(({ name }) => name === machine) as Machine
+  const findFiles = 'find "$(docker info -f {{.DockerRootDir}})/flotilla-files" -name appendonlydir'
+  assert.match(await on(host, findFiles), 'appendonlydir')
+
+  await flotilla(`uncordon ${machine}`)
+  assert.match(
+    await flotilla('compose down -v'),
+    /kept the data of the volume mariadb-lib on m\d until .*volume revert/,
+  )
 })
 
 test.run()

@@ -29,13 +29,17 @@ interface State {
   readonly isUnloaded?: boolean
   readonly copies?: readonly DataCopy[]
   readonly leftBehindData?: LeftBehindData[]
+  readonly containerFiles?: string[]
   readonly other?: State
   /** See `etcdMembers`. */
   readonly members?: string
 }
 
 /** By default, the machine is drained and about to be deleted. */
-function buildMachine(name: string, { request, status, annotations = {}, leftBehindData }: State): Machine {
+function buildMachine(
+  name: string,
+  { request, status, annotations = {}, leftBehindData, containerFiles }: State,
+): Machine {
   const drain = { id: 'a', moveVolumes: true, remove: true, ...request }
   const base = machine(name, { spec: { unschedulable: true, taints: withDrain({}), drain } })
   const phaseTime = new Date(0).toISOString()
@@ -51,6 +55,7 @@ function buildMachine(name: string, { request, status, annotations = {}, leftBeh
     metadata: { name, annotations },
     status: {
       leftBehindData,
+      containerFiles,
       conditions: [...(base.status?.conditions ?? []), drained],
       drain: { id: 'a', phase: 'Removing', message: 'deleting the Machine', phaseTime, ...status },
     },
@@ -124,6 +129,8 @@ const CASES: readonly (readonly [string, State, RegExp])[] = [
   ['the state of a deleted Unit may leave', { copies: [keptCopy({ reason: 'OwnerDeleted' })] }, /^delete/],
   ['the left-behind data of a VOLUME fails a removal', { leftBehindData }, /^Failed.*shop.Service.db/],
   ['that does not fail a drain', { leftBehindData, request: { remove: false } }, /^Succeeded/],
+  ["a stopped service's VOLUME data fails a removal", { containerFiles: ['a/Service/db#data'] }, /^Failed.*db would/],
+  ['its other files do not', { containerFiles: ['a/Service/db'] }, /^delete/],
   ['incoming data is awaited', { transfer: incoming }, /waiting for volumetransfer\/manual/],
   ['incoming data fails a removal without moves', { transfer: incoming, request: { moveVolumes: false } }, /^Failed/],
   ['a deleted transfer is not recreated', { ...moving('Started'), unitOn: 'm1' }, /^Failed.*was deleted/],

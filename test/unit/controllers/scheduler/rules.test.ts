@@ -339,6 +339,7 @@ const TESTED_SEPARATELY = [
   'resourceClaims',
   'runsPods',
   'state',
+  'volumeData',
 ]
 
 test('every scheduling rule has a table of test cases', () => {

@@ -26,6 +26,11 @@ test('only a replica without data is free to move', () => {
   assert.equal(list({ ...SERVICE, releasedAtMs: 1 }, 2), [KEY])
 })
 
+test('a service with data is listed as waiting for the machine, until its files are retired', () => {
+  const stopped = { ...SERVICE, releasedAtMs: 1, hasUnmountedData: true }
+  assert.equal([list(stopped, 0), list({ ...stopped, retiredAtMs: 2 }, 0)], [[KEY, `${KEY}#data`], []])
+})
+
 test('a pod that is no Compose service counts only if it has data', () => {
   const key = 'shop/Deployment/web'
   assert.equal([list({ key }, 0), list({ key }, 0, true)], [[], [key]])
