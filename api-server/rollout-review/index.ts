@@ -11,6 +11,7 @@ import { type Deployment, PersistentVolumeClaim, Pod, ReplicaSet } from '../../c
 import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../crds/machine/volume-directories.ts'
 import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
 import type { RolloutReview, RolloutVerdict } from '../../lib/server-api/rollout-review.ts'
+import { findUnmountedData } from '../../lib/workloads/container-files.ts'
 import { controllerUid, ownerReference } from '../../lib/workloads/owner-references.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
 import { QuotaLedger } from '../admission/quota/ledger.ts'
@@ -70,12 +71,14 @@ function planReplacement(rollout: Rollout, pod: Replacement['pod'], pods: readon
     .filter(isActive)
     .toSorted((first, second) => Number(Boolean(first.spec.nodeName)) - Number(Boolean(second.spec.nodeName)))
   const keptCount = mode === 'scale' ? Math.min(desired, existing.length) : 0
+  // Whatever its strategy, the only pod of a service stops before its successor can have its VOLUME data.
+  const stopsFirst = desired === 1 && existing.some(findUnmountedData)
   return {
     name: workload.metadata.name,
     pod,
     count: desired - keptCount,
     oldPods: existing.slice(0, existing.length - keptCount),
-    minRunning: mode === 'update' ? Math.max(0, desired - unavailable) : 0,
+    minRunning: mode === 'update' && !stopsFirst ? Math.max(0, desired - unavailable) : 0,
     after,
     completes,
   }
