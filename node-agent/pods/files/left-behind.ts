@@ -1,5 +1,5 @@
 /**
- * The data of a `VOLUME` that its workload has gone on without. It is reported, and does not expire, until the user
+ * The data of a `VOLUME` that its workload runs without. It is reported, and does not expire, until the user
  * removes its directory, its Compose service or its namespace.
  */
 import type { Pod } from '../../../crds/kubernetes/index.ts'

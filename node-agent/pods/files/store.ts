@@ -24,7 +24,7 @@ const KeptVolume = z.object({
   movingTo: z.string().optional(),
   /** Since when no container mounts it. */
   unusedSinceMs: z.number().optional(),
-  /** Since when its workload has gone on without its data. See left-behind.ts. */
+  /** Since when its workload runs without its data. See left-behind.ts. */
   leftBehindAtMs: z.number().optional(),
 })
 export type KeptVolume = z.output<typeof KeptVolume>
