@@ -87,7 +87,7 @@ export class Simulation {
 
   setReady(name: string, isReady: boolean): void {
     const conditions = [{ type: 'Ready', status: isReady ? 'True' : 'Unknown' }]
-    this.put(Machine, name, { metadata: { labels: { name } }, spec: {}, status: { conditions } })
+    this.put(Machine, name, { metadata: { labels: { name } }, spec: {}, status: { agentVersion: '1', conditions } })
   }
 
   /** A claim with the volume `old-NAME` and the backup `NAME`. */
