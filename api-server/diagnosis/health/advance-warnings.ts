@@ -24,16 +24,14 @@ import type { Assessment, Notice, Problem } from '../../../lib/diagnosis/report.
 import type { Ingress } from '../../../lib/ingress/class.ts'
 import { CA_DAYS } from '../../../lib/pki/certificates.ts'
 import { bundleExpiryMs, describeExpiry, KEYRING_WARNING_MS, MAX_WARNING_MS } from '../../../lib/pki/expiry.ts'
-import { findUnmountedData, UNMOUNTED_IMAGE_VOLUME } from '../../../lib/workloads/container-files.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { isActive } from '../../../lib/workloads/pod-state.ts'
-import { findTopOwner } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { findExpiringCertificates } from './ingress.ts'
 import { findLeftBehindData } from './left-behind-data.ts'
 import { checkRecoveredImage, findRecoveredImages } from './recovered-images.ts'
 import { checkResize } from './resize.ts'
 import { isOfKind, toObjectRef, type Warning } from './result.ts'
+import { checkUnmountedData, findWorkloadsWithUnmountedData } from './unmounted-data.ts'
 import { describeExcess } from './volume.ts'
 
 /** The servers cannot tell whether a kubeconfig was updated, so its problem must end by itself. */
@@ -56,27 +54,12 @@ export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
   const found = objects.flatMap((object) => checkObject(object, view).map((warning) => toProblem(object, warning)))
   return [
     ...found.filter(({ cause }) => !NOTICE_REASONS.includes(cause.reason)),
-    ...findUnmountedDataProblems(pods, view),
+    ...findWorkloadsWithUnmountedData(pods, view).map(({ subject, warning }) => ({
+      ...toProblem(subject, warning),
+      summary: 'has data outside its volumes',
+    })),
     ...Array.from(findLeftBehindData(view).values(), ({ subject, warning }) => toProblem(subject, warning)),
   ]
-}
-
-/** One for each workload, because its replicas need the same line. */
-function findUnmountedDataProblems(pods: readonly Readonly<Pod>[], view: View): Problem[] {
-  const problems = new Map<string | undefined, Problem>()
-  for (const pod of pods)
-    for (const warning of checkUnmountedData(pod)) {
-      const owner = findTopOwner(pod, view)
-      problems.set(owner.metadata.uid, { ...toProblem(owner, warning), summary: 'has data outside its volumes' })
-    }
-  return [...problems.values()]
-}
-
-function checkUnmountedData(pod: Readonly<Pod>): Warning[] {
-  const { message, lastTransitionTime } = (isActive(pod) && findUnmountedData(pod)) || {}
-  if (message === undefined) return []
-  const since = lastTransitionTime ?? undefined
-  return [{ reason: UNMOUNTED_IMAGE_VOLUME, message, machine: pod.spec.nodeName, since }]
 }
 
 export function findMachineNotices(view: View): Notice[] {

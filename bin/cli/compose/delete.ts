@@ -14,6 +14,7 @@ import { DEFAULT_DELETE_SECONDS, type DeleteOptions, deleteTargets, shouldWait }
 import { listAttachments } from './data/attachments.ts'
 import { reportKeptData, warnOfUnmountedData } from './data/kept-data.ts'
 import { forgetMounts, readDeployedAttachments, recordMounts } from './data/record.ts'
+import { readUnmountedData } from './data/unmounted-data.ts'
 import { deleteWorkloads } from './delete-workloads.ts'
 import { listDeclaredServices } from './deploy/declared-services.ts'
 import { type DeletionRequest, describeRemaining, listWorkloads, planDeletion } from './deploy/deletion.ts'
@@ -83,6 +84,7 @@ async function takeDown(
     deleted.map(({ type, namespace, name }) => permissionFor('delete', type, { namespace, name })),
   )
   if (shouldWait(options)) requireStoppable(state, deleted)
+  const unmountedData = await readUnmountedData(session, state)
   const recording =
     options.volumes && !isPartial
       ? forgetMounts(session, state, deletion)
@@ -102,7 +104,7 @@ async function takeDown(
   // The output lists only the objects that an apply has listed.
   for (const { type, object } of deleted.filter(isHistory)) await deleteObject(session, type, object, {})
   for (const note of describeRemaining(deletion, request)) report.note(note)
-  warnOfUnmountedData(session, listPodsOf(deleted.filter(isServiceWorkload), state))
+  warnOfUnmountedData(session, deleted, unmountedData)
   if (shouldWait(options)) await reportKeptData(session, state.namespace, deleted)
   if (!isPartial) await releaseNamespace(session, state, deleted, { ...deleteOptions, hasPins })
 }

@@ -35,12 +35,13 @@ export const volumeData: Rule<string> = createRule({
   },
 })
 
-function explainWait(key: string, { name }: Host): ReturnType<Filter['explain']> {
+function explainWait(key: string, { name, machine }: Host): ReturnType<Filter['explain']> {
   const { namespace, service } = parseServiceKey(key) ?? {}
   const giveUp = `flotilla compose -p ${namespace} down ${service}`
+  const start = machine.spec?.unschedulable ? `run "flotilla uncordon ${name}"` : `let it start on ${name}`
   return {
-    reason: `its unmounted VOLUME has data on ${name} (start it there and add a volume, or give the data up with "${giveUp}" and wait 30 s)`,
-    fix: `let it start on ${name}, and add the volume that "flotilla status" then names; to start without the data, run "${giveUp}" and deploy again after 30 s`,
+    reason: `its unmounted VOLUME has data on ${name} (${start} and add a volume, or give the data up with "${giveUp}" and wait 30 s)`,
+    fix: `${start}, and add the volume that "flotilla status" then names; to start without the data, run "${giveUp}" and deploy again after 30 s`,
     isOther: true,
   }
 }

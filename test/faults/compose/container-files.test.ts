@@ -162,6 +162,7 @@ step('the rows survive a crash, a restart, and a stop', async () => {
   assert.is(await listMachines(), machines)
   await addRows()
   await flotilla('compose stop')
+  await untilProblems(WITH_VOLUME.length)
   const warnings = await flotilla('cordon m1 m2')
   assert.match(warnings, /stopped Compose services lose their files .*shop\/sqlite/)
   assert.match(warnings, /start on no other machine .*shop\/redis/)
@@ -227,6 +228,16 @@ step('data that "kubectl drain" leaves behind is a problem, whose commands bring
   rows.set('redis', (rows.get('redis') ?? 0) - 1)
   await addRows(['redis'])
   await untilProblems(1)
+  // Its earlier volume is stale by now, and under a new name it would start empty.
+  writeComposeFile('2', { ...volumes, redis: ['redis-data:/data'] })
+  assert.match(
+    await flotilla('compose up -d --pull never 2>&1 || true'),
+    /earlier files of pvc\/redis-data would take its place.*--allow-detach redis/,
+  )
+  writeComposeFile('2', volumes)
+  writeFiles(shared, { 'shop/renamed.yaml': 'name: shop\nservices: {cache: {image: "redis:1"}}' })
+  const renaming = await flotilla('compose -f renamed.yaml up -d --pull never 2>&1 || true')
+  assert.match(renaming, 'service cache, which seems to replace redis')
   const machine = await findMachine('redis')
   // With a replica on the other machine, the service goes on. The evicted pod's replacement never starts.
   await flotilla(`cordon ${machine}`)
@@ -263,6 +274,8 @@ step('down says what the machines keep, and lets a service start without its dat
   const machine = await findMachine('redis')
   await flotilla(`cordon ${machine}`)
   const erasure = new RegExp(`had data in a VOLUME .* ${machine} erases it after seven days.* flotilla-files`)
+  await flotilla('compose stop redis')
+  await untilProblems(1)
   assert.match(await flotilla('compose down redis'), erasure)
   const up = `${IN_PROJECT}; flotilla compose up -d --wait --pull never redis`
   await untilSucceeds(server, 'a start without the data', up)

@@ -1,4 +1,5 @@
 /** Refuses a plan that would start a service without the data that it had, and warns if the data changes its path. */
+
 import { isGeneratedBuild } from '../../../../crds/image/reference.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordsAt } from '../../../../crds/kind/record.ts'
@@ -11,12 +12,14 @@ import { describeLocation, findNewTarget, resolveTarget } from './attachments.ts
 import { checkRecreatedClaims } from './deleted-claims.ts'
 import { type Comparison, describeDetachment, findDetachments } from './detachments.ts'
 import { groupAttachments, readDeployedAttachments } from './record.ts'
+import { checkUnmountedData, type UnmountedData } from './unmounted-data.ts'
 
 /** Returns the refusals. The plan must be complete: a refused mount would count as removed. */
 export function checkDetachments(
   { projectName, options }: Operation,
   plan: ProjectPlan,
   source: Pick<Comparison, 'declaredServices' | 'vacantPaths' | 'isRollback'>,
+  unmountedData: UnmountedData = new Map(),
 ): string[] {
   const { state, services } = plan
   const deployed = state.own.filter(isServiceWorkload).map(({ object }) => object)
@@ -32,7 +35,10 @@ export function checkDetachments(
   const detachments = findDetachments(comparison)
     .filter(({ service }) => !confirmed.has(service))
     .map((detachment) => describeDetachment(detachment, comparison))
-  return [...detachments, ...checkRecreatedClaims(plan, confirmed)]
+  const unmounted = [...comparison.planned.keys()]
+    .filter((service) => !confirmed.has(service))
+    .flatMap((service) => checkUnmountedData(service, unmountedData, comparison) ?? [])
+  return [...detachments, ...unmounted, ...checkRecreatedClaims(plan, confirmed)]
 }
 
 /** A program that still uses the previous path of a mount would start without its data. */

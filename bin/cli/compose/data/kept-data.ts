@@ -1,6 +1,6 @@
 /** Reports the data that the machines keep after a project's services and claims have been deleted. */
 
-import type { PersistentVolumeClaim, Pod } from '../../../../crds/kubernetes/index.ts'
+import type { PersistentVolumeClaim } from '../../../../crds/kubernetes/index.ts'
 import { CLAIMS } from '../../../../lib/client/resources.ts'
 import {
   type Copy,
@@ -9,13 +9,14 @@ import {
   formatRevertCommand,
   isDeleted,
 } from '../../../../lib/data-copies/copies.ts'
-import { findUnmountedData } from '../../../../lib/workloads/container-files.ts'
 import { hasFeature } from '../../client/fleet-info.ts'
 import { warnIfForbidden } from '../../client/forbidden.ts'
 import type { Session } from '../../client/session.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
 import { pollCopies } from '../../volumes/copies.ts'
+import { isServiceWorkload, serviceName } from '../deploy/state.ts'
 import { createReporter } from '../report.ts'
+import type { UnmountedData } from './unmounted-data.ts'
 
 const REPORT_WAIT_MS = 5_000
 
@@ -34,11 +35,13 @@ export async function reportKeptData(session: Session, namespace: string, delete
   for (const copy of selectOwn(copies ?? []).filter(isDeleted)) report.note(describe(copy))
 }
 
-/** Takes the pods of the deleted services. The machine decides later what it keeps, so this states only the rule. */
-export function warnOfUnmountedData(session: Session, pods: readonly Readonly<Pod>[]): void {
-  for (const { metadata, spec } of pods.filter(findUnmountedData)) {
-    const lost = `pod/${metadata.name} had data in a VOLUME outside its volumes, and the service will start without it`
-    const erasure = `${spec.nodeName} erases it after seven days, or earlier if its disk fills up`
+/** The machine decides later what it keeps, so this states only the rule. */
+export function warnOfUnmountedData(session: Session, deleted: readonly Listed[], data: UnmountedData): void {
+  for (const { object } of deleted.filter(isServiceWorkload)) {
+    const service = serviceName(object) ?? ''
+    if (!data.has(service)) continue
+    const lost = `service ${service} had data in a VOLUME outside its volumes, and will start without it`
+    const erasure = `${data.get(service)} erases it after seven days, or earlier if its disk fills up`
     const location = "until then, an administrator finds it in flotilla-files in Docker's data directory"
     createReporter(session).warn(`${lost}; ${erasure}; ${location}`)
   }

@@ -7,6 +7,7 @@ import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.
 import { checkDetachments, warnOfMovedMounts } from '../data/check.ts'
 import { readDeployedAttachments } from '../data/record.ts'
 import { warnOfTwin } from '../data/twin.ts'
+import { readUnmountedData } from '../data/unmounted-data.ts'
 import { type Problem, ProjectError } from '../error.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
 import type { Revision } from '../revisions/revision.ts'
@@ -71,10 +72,10 @@ export async function prepareProject(
   const isChanging = hasChanges(transaction, plan, listClosedNetworks(project, state).length > 0)
   const namesake = isChanging ? findNamesake(project, state, session.api.namespace) : undefined
   if (namesake !== undefined) problems.unshift(namesake)
-  else if (mapped.refusals.length === 0)
-    problems.push(
-      ...checkDetachments(operation, plan, { declaredServices, vacantPaths: mapped.vacantPaths ?? new Map() }),
-    )
+  else if (mapped.refusals.length === 0) {
+    const source = { declaredServices, vacantPaths: mapped.vacantPaths ?? new Map() }
+    problems.push(...checkDetachments(operation, plan, source, await readUnmountedData(session, state)))
+  }
   if (problems.length > 0) throw new ProjectError(problems)
 
   const warnings = [
