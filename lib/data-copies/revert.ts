@@ -17,8 +17,9 @@ export function findRevertObstacle(copy: Copy): string | undefined {
   if (state === 'MachineRemoved') return `was on ${machineName}, which has been removed`
   if (state === 'Unreachable') return `is on ${machineName}, which is not ready`
   if (!isAvailable(copy)) return `is missing on ${machineName}`
-  const isRelocated = copy.metadata.namespace !== owner.namespace
-  return isRelocated ? `belongs to the deleted namespace ${owner.namespace}, which you must create first` : undefined
+  if (copy.metadata.namespace === owner.namespace) return undefined
+  const remedy = `run "flotilla undo namespace/${owner.namespace}" first, or create the namespace if it has no history`
+  return `belongs to the deleted namespace ${owner.namespace}; ${remedy}`
 }
 
 /** Whether the owner has run on this copy and left it, so that a revert that names no copy may mean this one. */

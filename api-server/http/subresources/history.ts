@@ -7,7 +7,11 @@ import { REVISIONS, UNDO, type UndoRequest } from '../../../lib/history/api.ts'
 import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
 import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
 import { describeHistory } from '../../registry/history/describe.ts'
-import { type NamespaceRecovery, recoverContent } from '../../registry/history/namespace-content.ts'
+import {
+  describeFormerContent,
+  type NamespaceRecovery,
+  recoverContent,
+} from '../../registry/history/namespace-content.ts'
 import { openTimeline } from '../../registry/history/timeline.ts'
 import { revisionNotKept, type UndoOutcome, undo } from '../../registry/history/undo.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
@@ -104,5 +108,8 @@ function undoAsCaller(call: Call, body: UndoRequest, dryRun: boolean): Promise<U
   }
   const place = objectRefOf(call)
   const visibility = { findSecret: secretLookupOf(call), readsAllNamespaces: readsAllNamespaces(call, place.kind) }
-  return undo(registry, { ...body, place, authorize, ...visibility })
+  const scope = { namespace: place.name, readsAllNamespaces: (kind: Kind) => readsAllNamespaces(call, kind) }
+  const describeAlternative =
+    place.kind.key === Namespace.key ? () => describeFormerContent(registry, scope) : undefined
+  return undo(registry, { ...body, place, authorize, describeAlternative, ...visibility })
 }

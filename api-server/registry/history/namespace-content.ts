@@ -52,6 +52,23 @@ export async function recoverContent(registry: Registry, recovery: NamespaceReco
   return notes
 }
 
+/** How to restore the objects of an earlier namespace of this name. Undefined if the caller may see none. */
+export function describeFormerContent(
+  registry: Registry,
+  scope: Pick<NamespaceRecovery, 'namespace' | 'readsAllNamespaces'>,
+): string | undefined {
+  const { namespace } = scope
+  const isFormer = ({ log }: DeletedObject): boolean => !registry.history.isInScope(log.objectKey, log.scope)
+  const lines = NAMESPACE_CONTENT.filter(({ kind }) => scope.readsAllNamespaces(kind)).flatMap(({ kind }) => {
+    const former = listKept(registry, kind, namespace).filter(isFormer)
+    return former.length > 0 ? `  ${formatUndo(kind, scope)}   # ${listNames(former)}` : []
+  })
+  if (lines.length === 0) return undefined
+  const advice =
+    'It was deleted and created again. Set its labels again, and restore its earlier objects in this order:'
+  return [advice, ...lines].join('\n')
+}
+
 async function recoverKind(
   kind: Kind,
   plural: string,
@@ -90,10 +107,15 @@ async function recoverObject(kind: Kind, { name, log }: DeletedObject, recovery:
   })
 }
 
-function listDeleted({ feed }: Registry, kind: Kind, { namespace, formerUid }: NamespaceRecovery): DeletedObject[] {
+function listDeleted(registry: Registry, kind: Kind, { namespace, formerUid }: NamespaceRecovery): DeletedObject[] {
+  return listKept(registry, kind, namespace).filter(({ log }) => log.scope === formerUid)
+}
+
+/** The objects that were deleted with any namespace of this name. */
+function listKept({ feed }: Registry, kind: Kind, namespace: string): DeletedObject[] {
   const prefix = storeKey(kind, namespace, '')
   return [...feed.logs.values()]
-    .filter((log) => log.outlivesNamespace && log.scope === formerUid && log.objectKey.startsWith(prefix))
+    .filter((log) => log.outlivesNamespace && log.objectKey.startsWith(prefix))
     .map((log) => ({ name: log.objectKey.slice(prefix.length), log }))
     .sort((a, b) => a.name.localeCompare(b.name))
 }
@@ -103,6 +125,6 @@ function listNames(objects: readonly DeletedObject[]): string {
   return abbreviateList(names, MAX_NAMED)
 }
 
-function formatUndo(kind: Kind, { namespace }: NamespaceRecovery, name = 'NAME'): string {
+function formatUndo(kind: Kind, { namespace }: Pick<NamespaceRecovery, 'namespace'>, name = 'NAME'): string {
   return `flotilla undo ${kind.kind.toLowerCase()}/${name} -n ${namespace}`
 }

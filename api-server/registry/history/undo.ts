@@ -26,6 +26,8 @@ export interface UndoTarget extends UndoRequest {
   readonly findSecret: FindSecret | undefined
   /** Whether the caller may list the kind in all namespaces. */
   readonly readsAllNamespaces: boolean
+  /** The next step, if there is nothing to undo. */
+  readonly describeAlternative?: (() => string | undefined) | undefined
 }
 
 export interface UndoOutcome {
@@ -109,13 +111,11 @@ async function chooseRevision(timeline: Timeline, request: UndoTarget): Promise<
   if (timeline.state === 'Terminating') throw beingDeleted(place)
   if (from !== undefined && from !== newest)
     throw conflict(place.kind, place.name, `its newest revision is ${newest}, not ${from}; review its history again`)
-  if (to === undefined)
-    throw new StatusError(
-      404,
-      'NotFound',
-      `the history of ${subjectOf(place)} has no earlier change by a user to undo`,
-      {},
-    )
+  if (to === undefined) {
+    const refusal = `the history of ${subjectOf(place)} has no earlier change by a user to undo`
+    const alternative = request.describeAlternative?.()
+    throw new StatusError(404, 'NotFound', alternative ? `${refusal}\n${alternative}` : refusal, {})
+  }
   const entry = await timeline.read(to)
   if (entry === undefined) throw revisionNotKept(place, timeline, to)
   return { to, entry }

@@ -28,9 +28,9 @@ import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { type ArchiveSource, openSource } from './archives/source.ts'
 import { parseClaim } from './backups.ts'
+import { ensureNamespace } from './namespace.ts'
 import { transferPermissions } from './permissions.ts'
 import { finishReplacement } from './replaced-data.ts'
-import { ensureNamespace } from './restore.ts'
 import { createTransfer, createTransferPrinter, follow, pollUntil, type TransferPrinter } from './transfers.ts'
 
 export interface ImportOptions {

@@ -15,20 +15,12 @@ import type { Unit } from '../../../crds/unit/unit.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import type { Choice } from '../../../lib/backups/default-backup.ts'
 import { listCaptureRisks } from '../../../lib/backups/restore-risks.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import {
-  CLAIMS,
-  collectionPath,
-  NAMESPACES,
-  SECRETS,
-  TRANSFERS,
-  UNITS,
-  VOLUME_BACKUPS,
-} from '../../../lib/client/resources.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { CLAIMS, SECRETS, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
 import { DUMP_FILE } from '../../../lib/restic/snapshots.ts'
 import { hasFeature } from '../client/fleet-info.ts'
-import { readObject, readObjectIfExists } from '../client/objects.ts'
-import { hasPermission, permissionFor, requirePermissions } from '../client/permissions.ts'
+import { readObjectIfExists } from '../client/objects.ts'
+import { hasPermission, permissionFor } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
@@ -36,6 +28,7 @@ import { CONTROLLER_WAIT_MS, list, listBackups, namesStatefulSet, resolveSource 
 import { BackupNotFoundError, chooseBackup, findSet } from './choose-backup.ts'
 import { readCopiesIfAllowed } from './copies.ts'
 import { findGlobalInstances } from './lost-volumes.ts'
+import { ensureNamespace } from './namespace.ts'
 import { finishReplacement } from './replaced-data.ts'
 import { describeSharedMachines } from './shared-machines.ts'
 import { createTransfer, haveSucceeded, runTransfers, type TransferRequest } from './transfers.ts'
@@ -140,7 +133,7 @@ async function fetchWarnings(session: Session, request: TransferRequest): Promis
   }
 }
 
-/** Creates the namespace if it was deleted, and waits for the controllers to list the backups in it. */
+/** Recreates the namespace if it was deleted, and waits for the controllers to list the backups in it. */
 async function selectBackups(session: Session, source: BackupSource, options: RestoreOptions): Promise<Selection> {
   const { out, signal } = session
   const atMs = options.at === undefined ? undefined : parseSinceMs(options.at, Date.now())
@@ -161,27 +154,6 @@ async function selectBackups(session: Session, source: BackupSource, options: Re
     delayMs: POLL_MS,
     signal,
   })
-}
-
-/** Resolves with the namespace's age in milliseconds, which is infinite if the caller may not read it. */
-export async function ensureNamespace({ api, out, signal }: Session, name: string): Promise<number> {
-  try {
-    const { metadata } = await readObject(api, NAMESPACES, name, { signal })
-    if (metadata.deletionTimestamp) throw new Error(`namespace ${name} is being deleted; try again when it is gone`)
-    return Math.max(0, Date.now() - Date.parse(metadata.creationTimestamp ?? ''))
-  } catch (error) {
-    if (isApiError(error, 403)) {
-      out.warn(`cannot check whether the namespace ${name} exists: ${error.message}`)
-      return Number.POSITIVE_INFINITY
-    }
-    if (!isApiError(error, 404)) throw error
-  }
-  const createTransfers = { verb: 'create', group: TRANSFERS.group, resource: TRANSFERS.plural, namespace: name }
-  await requirePermissions({ api, signal }, [createTransfers])
-  const body = { apiVersion: 'v1', kind: 'Namespace', metadata: { name } }
-  await api.request('POST', collectionPath(NAMESPACES), { body, signal }).catch(ignoreApiError(409))
-  await out.line(`namespace/${name} created`)
-  return 0
 }
 
 async function findTargetClaim(

@@ -226,4 +226,26 @@ test("the next tenant of a namespace's name can neither revert to nor discard it
   assert.is(await locate(namespace, 'data'), join(volumes, volumeName))
 })
 
+test('an import brings back a deleted namespace with its labels and its tenant', async () => {
+  const namespace = 'returning'
+  await installClaim(namespace)
+  const tenant = { kubeconfig: await createUser('rita', 'edit', namespace) }
+  await fleet.admin.patch(Namespace, namespace, { type: 'merge', body: { metadata: { labels: { team: 'blue' } } } })
+  const find = async () => (await fleet.admin.list(Namespace)).items.find(({ metadata }) => metadata.name === namespace)
+  const isRelocated = async () => {
+    const copies = (await fleet.admin.list(DataCopy)).items.filter(({ spec }) => spec.owner.namespace === namespace)
+    const areKept = copies.every(({ metadata, status }) => metadata.namespace !== namespace && status?.role === 'Kept')
+    return copies.length > 0 && areKept && !(await find())
+  }
+  await fleet.admin.delete(Namespace, namespace)
+  await until(isRelocated, { what: 'the deletion', ...SLOW })
+  await assertFails('volume revert pvc/returning/data', /run "flotilla undo namespace\/returning" first/)
+  assert.match(
+    await run(`volume import pvc/returning/data --from ${original} -m m1`),
+    /^namespace\/returning created$/m,
+  )
+  assert.is((await find())?.metadata.labels?.team, 'blue')
+  await run(`volume export pvc/returning/data --to ${tempDir()}/copy`, tenant)
+})
+
 test.run()

@@ -56,7 +56,7 @@ test("only a reader of all Secrets finds those of a deleted namespace, and not t
   const subjects = [{ kind: 'User', name: 'next' }]
   const rules = [
     { apiGroups: [''], resources: ['namespaces', 'secrets'], verbs: ['create'] },
-    { apiGroups: [''], resources: ['namespaces'], verbs: ['get'] },
+    { apiGroups: [''], resources: ['namespaces'], verbs: ['get', 'update'] },
   ]
   await admin.create(`${RBAC}/clusterroles`, { metadata: { name: 'creator' }, rules })
   const bind = (collection: string, name: string) =>
@@ -73,6 +73,10 @@ test("only a reader of all Secrets finds those of a deleted namespace, and not t
   const readKeys = async () => (await next.get(`${namespace}/secrets`)).items.map(({ data }: Json) => data.key)
   assert.equal(await readKeys(), [base64('later')])
 
+  assert.match((await flotilla('undo', 'namespace/reused')).stderr, /undo secret\/NAME -n reused +# old, regenerated/)
+  const refusal = await api.request('POST', `${namespace}/undo`, as('next'))
+  assert.is(refusal.code, 404)
+  assert.not.match(JSON.stringify(refusal), 'regenerated')
   assert.is((await api.request('POST', `${regenerated}/undo`)).code, 404)
   await admin.undo(regenerated, { to: 1 })
   await admin.undo(old)

@@ -1,0 +1,55 @@
+/** Provides the namespace that receives a volume's data. A deleted one returns as with `flotilla undo`. */
+
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { collectionPath, NAMESPACES, objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import { type History, REVISIONS, UNDO, type UndoRequest, type UndoResult } from '../../../lib/history/api.ts'
+import { readObject } from '../client/objects.ts'
+import { requirePermissions } from '../client/permissions.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+
+/** Resolves with the namespace's age in milliseconds, which is infinite if the caller may not read it. */
+export async function ensureNamespace(session: Session, name: string): Promise<number> {
+  const { api, out, signal } = session
+  try {
+    const { metadata } = await readObject(api, NAMESPACES, name, { signal })
+    if (metadata.deletionTimestamp) throw new Error(`namespace ${name} is being deleted; try again when it is gone`)
+    return Math.max(0, Date.now() - Date.parse(metadata.creationTimestamp ?? ''))
+  } catch (error) {
+    if (isApiError(error, 403)) {
+      out.warn(`cannot check whether the namespace ${name} exists: ${error.message}`)
+      return Number.POSITIVE_INFINITY
+    }
+    if (!isApiError(error, 404)) throw error
+  }
+  const createTransfers = { verb: 'create', group: TRANSFERS.group, resource: TRANSFERS.plural, namespace: name }
+  await requirePermissions({ api, signal }, [createTransfers])
+  const notes = await undoDeletion(session, name)
+  if (notes === undefined) {
+    const body = { apiVersion: 'v1', kind: 'Namespace', metadata: { name } }
+    await api.request('POST', collectionPath(NAMESPACES), { body, signal }).catch(ignoreApiError(409))
+  }
+  await out.line(`namespace/${name} created`)
+  for (const note of notes ?? []) out.note(printable(note))
+  return 0
+}
+
+/** Resolves with the notes for the user, or with undefined if the caller cannot bring the namespace back. */
+async function undoDeletion({ api, out, signal }: Session, name: string): Promise<string[] | undefined> {
+  const path = objectPath(NAMESPACES, name)
+  try {
+    const response = await api.request('GET', `${path}/${REVISIONS}`, { query: { limit: '1' }, signal })
+    const { state, revisions } = response.value as History
+    if (state !== 'Deleted') return undefined
+    // With `from`, the undo cannot change a namespace that another client creates meanwhile.
+    const body: UndoRequest = { from: revisions[0]?.revision }
+    const { value } = await api.request('POST', `${path}/${UNDO}`, { body, signal })
+    const { to, notes } = value as UndoResult
+    return [`the deleted namespace was recreated from revision ${to} of its history`, ...notes]
+  } catch (error) {
+    if (isApiError(error, 404, 409)) return undefined
+    if (!isApiError(error, 400, 403, 410, 422)) throw error
+    out.warn(printable(`cannot recreate the namespace ${name} from its history: ${error.message}`))
+    return undefined
+  }
+}
