@@ -23,7 +23,7 @@ import {
 import { age } from '../../crds/kind/age.ts'
 import { type Copy, copiesOf, findCurrent } from '../data-copies/copies.ts'
 import { formatBytes } from '../util/quantities.ts'
-import { isOfReplacedData } from './copy-backups.ts'
+import { isOfReplacedData, wasRestoredFrom } from './copy-backups.ts'
 import { describeBackoff } from './pause-backoff.ts'
 import { firstDueMs, MAX_DELAY_MS, nextRunMs } from './schedule.ts'
 
@@ -38,6 +38,8 @@ export interface BackupFacts {
   readonly policy?: Readonly<BackupPolicy> | undefined
   /** While it is suspended or read-only, the repository is reported instead of failed and overdue backups. */
   readonly repository?: Readonly<BackupRepository> | undefined
+  /** When the claim or Unit was created. Earlier failures concern a deleted one of the same name. */
+  readonly creationTime?: string | null | undefined
   readonly now: Date
 }
 
@@ -58,8 +60,6 @@ export interface BackupHealth {
   readonly latest: Backup | undefined
   /** The newest completed backup that is not of replaced data. */
   readonly latestOfCurrent: Backup | undefined
-  /** Set if `latest` is suddenly empty, or has replaced data. */
-  readonly lastWithData: Backup | undefined
   /** Most serious first. */
   readonly problems: readonly BackupProblem[]
 }
@@ -73,16 +73,15 @@ export function judgeBackups(source: BackupSource, facts: BackupFacts): BackupHe
   const [latest] = completed
   const current = findCurrent(copiesOf(facts.copies ?? [], source))
   const latestOfCurrent = completed.find((backup) => !isOfReplacedData(backup, current))
-  const lastWithData = latest && findSuddenlyEmpty(completed).get(latest)
   const isPaused = facts.repository?.spec.suspend || facts.repository?.spec.readOnly
   const problems = [
-    latest && lastWithData && describeEmpty(latest, lastWithData),
+    checkEmpty(completed, current),
     isPaused
       ? undefined
       : (checkFailure(history, facts) ?? checkUnfinished(history, facts) ?? checkSchedule(source, history, facts)),
     checkRestoreTest(source, facts.restoreTests ?? []),
   ]
-  return { latest, latestOfCurrent, lastWithData, problems: problems.filter((problem) => problem !== undefined) }
+  return { latest, latestOfCurrent, problems: problems.filter((problem) => problem !== undefined) }
 }
 
 /** A dump cannot replace the files from which it was taken, so it is restored to a new claim. */
@@ -91,6 +90,23 @@ export function formatRestoreCommand(backup: Backup): string {
   const target = source.kind === 'Unit' ? `unit/${source.name}` : `pvc/${source.name} -n ${source.namespace}`
   const command = `flotilla volume restore ${target}`
   return isDump(backup) ? `${command} --as ${backupNamePrefix(source)}dump` : command
+}
+
+function checkEmpty(completed: readonly Backup[], current: Copy | undefined): BackupProblem | undefined {
+  const [latest] = completed
+  const empty = findSuddenlyEmpty(completed)
+  const lastWithData = latest && empty.get(latest)
+  if (latest === undefined || lastWithData === undefined) return undefined
+  const isRecovered = isOfReplacedData(latest, current) && hasEarlierData(current, [...empty.keys()], lastWithData)
+  return isRecovered ? undefined : describeEmpty(latest, lastWithData)
+}
+
+/** Whether a restore or revert has brought back other data than that of the `empty` backups. */
+function hasEarlierData(current: Copy | undefined, empty: readonly Backup[], lastWithData: Backup): boolean {
+  const operation = current?.status?.lineage?.operation
+  if (operation === 'Restore') return !empty.some((backup) => wasRestoredFrom(backup, current))
+  const isOfCurrent = ({ status }: Backup): boolean => status?.copy?.name === current?.metadata.name
+  return operation === 'Revert' && isOfCurrent(lastWithData) && !empty.some(isOfCurrent)
 }
 
 function describeEmpty(latest: Backup, lastWithData: Backup): BackupProblem {
@@ -109,11 +125,17 @@ function describeEmpty(latest: Backup, lastWithData: Backup): BackupProblem {
   return { reason: 'BackupEmpty', summary, message, remedies, evidence: [latest, lastWithData] }
 }
 
-function checkFailure(history: readonly Backup[], { policy, now }: BackupFacts): BackupProblem | undefined {
+function checkFailure(
+  history: readonly Backup[],
+  { policy, creationTime, now }: BackupFacts,
+): BackupProblem | undefined {
   const last = history.find(isFinished)
   if (last?.status?.phase !== 'Failed') return undefined
   const { message: cause, completionTime: since } = last.status
   const backoff = policy?.spec.suspend ? undefined : describeBackoff(history, now)
+  const isOfPredecessor = Date.parse(last.metadata.creationTimestamp ?? '') < Date.parse(creationTime ?? '')
+  // A backoff also delays the backups of the new claim.
+  if (isOfPredecessor && !backoff) return undefined
   const message = `the backup failed: ${cause}${backoff ? `; ${backoff}` : ''}`
   return { reason: 'BackupFailed', message, since, evidence: [last] }
 }

@@ -132,7 +132,9 @@ async function readHistory(subject: PartialObject, view: View): Promise<History 
   const policy = needsBackups(subject, view) ? findPolicy(subject, view) : undefined
   const mayListCopies = view.canList(DataCopy, source.namespace)
   const copies = mayListCopies ? await view.listGroup<DataCopy>(DataCopy, byOwner, sourceKey(source)) : []
-  const health = judgeBackups(source, { backups, copies, policy, repository: findRepository(view), now: view.now })
+  const creationTime = subject.metadata.creationTimestamp
+  const repository = findRepository(view)
+  const health = judgeBackups(source, { backups, copies, policy, repository, creationTime, now: view.now })
   return { subject, source, ...health }
 }
 

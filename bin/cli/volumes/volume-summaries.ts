@@ -55,6 +55,7 @@ interface Owner {
   /** For an owner without a recorded copy. */
   readonly machine?: string | undefined
   readonly size?: number | undefined
+  readonly creationTime?: string | null | undefined
   readonly policy?: Readonly<BackupPolicy> | undefined
 }
 
@@ -82,6 +83,7 @@ function listOwners({ claims, volumes, units, copies, backups, policies }: Volum
       status: volume?.status?.reason ?? claim.status?.phase,
       machine: volume && directoryMachine(volume),
       size: usedBytes(claim),
+      creationTime: claim.metadata.creationTimestamp,
       policy: policyFor(policies, claim.metadata),
     })
   }
@@ -94,6 +96,7 @@ function listOwners({ claims, volumes, units, copies, backups, policies }: Volum
       source,
       status: unit.status?.systemd?.activeState ?? (isInactive ? 'inactive' : undefined),
       machine: unit.status?.machineName,
+      creationTime: unit.metadata.creationTimestamp,
       policy: hasState && !isInactive ? policyFor(policies, unit.metadata) : undefined,
     })
   }
@@ -101,9 +104,9 @@ function listOwners({ claims, volumes, units, copies, backups, policies }: Volum
 }
 
 function summarizeVolume(owner: Owner, facts: VolumeFacts): VolumeSummary {
-  const { source, status, policy } = owner
+  const { source, status, policy, creationTime } = owner
   const copies = copiesOf(facts.copies, source)
-  const { latestOfCurrent, problems } = judgeBackups(source, { ...facts, policy })
+  const { latestOfCurrent, problems } = judgeBackups(source, { ...facts, policy, creationTime })
   const problem = DATA_IS_GONE.includes(status ?? '') ? undefined : (nameCopyProblem(copies) ?? problems[0]?.reason)
   return {
     volume: sourceKey(source),

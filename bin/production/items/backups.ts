@@ -40,7 +40,11 @@ const repository = defineItem({
 /** Calls `judge` for each claim and Unit with data on a machine, unless a policy excludes it. */
 function judgeVolumes(
   { claims, volumes, units, backupPolicies }: Pick<Facts, (typeof VOLUME_FACTS)[number]>,
-  judge: (source: BackupSource, policy: Readonly<BackupPolicy> | undefined) => Finding | undefined,
+  judge: (
+    source: BackupSource,
+    policy: Readonly<BackupPolicy> | undefined,
+    creationTime?: string | null,
+  ) => Finding | undefined,
 ): Finding[] {
   const local = volumes.filter((volume) => directoryMachine(volume) ?? volume.spec.local ?? volume.spec.hostPath)
   const localNames = new Set(local.map(({ metadata }) => metadata.name))
@@ -54,7 +58,9 @@ function judgeVolumes(
     const policy = policyFor(backupPolicies, metadata)
     return about(
       subject,
-      policy?.spec.suspend ? exempt(`excluded by backuppolicy/${policy.metadata.name}`) : judge(source, policy),
+      policy?.spec.suspend
+        ? exempt(`excluded by backuppolicy/${policy.metadata.name}`)
+        : judge(source, policy, metadata.creationTimestamp),
     )
   })
 }
@@ -79,11 +85,11 @@ const volumeBackups = defineItem({
   title: 'Each volume has a schedule and a recent backup',
   needs: [...VOLUME_FACTS, 'backups', 'copies', 'pods', 'now'],
   judge: (facts) => [
-    ...judgeVolumes(facts, (source, policy) => {
+    ...judgeVolumes(facts, (source, policy, creationTime) => {
       if (policy === undefined) return failed('not selected by a BackupPolicy', scheduleCommand(policy))
       const backUp = `flotilla volume backup ${shellWord(sourceKey(source))}`
       const { backups, copies, now } = facts
-      const { latest, latestOfCurrent, problems } = judgeBackups(source, { backups, copies, policy, now })
+      const { latest, latestOfCurrent, problems } = judgeBackups(source, { backups, copies, policy, creationTime, now })
       const [problem] = problems
       const missing = latest ? 'no backup of its current data yet' : 'no backup yet'
       const omission = latestOfCurrent && findOmittedMountWarning(latestOfCurrent)

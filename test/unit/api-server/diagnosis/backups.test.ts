@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { observe } from '../../../../api-server/notifications/findings.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { CONTROL_PLANE } from '../../../../lib/diagnosis/report.ts'
-import { completedBackup as backup, recordedCopy } from '../../../support/backups/backup-records.ts'
+import { completedBackup as backup, recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
 import { manifest } from '../../../support/objects/workload-objects.ts'
 import { assessFirst, createTestDiagnoser, stored } from './fixtures.ts'
 
@@ -55,6 +55,32 @@ test('replaced data is in the headline, and the explanation of its claim warns a
     'if data was lost: flotilla volume restore pvc/data -n default --snapshot 01T00',
     'if the new data is intended: kubectl annotate volumebackup data-02T00 -n default flotilla.dev/accept-empty=true',
   ])
+})
+
+test('replaced data is reported until a restore or revert brings back the earlier data', async () => {
+  const replacedTime = '2026-03-02T00:00:00Z'
+  const objects = [CLAIM, REPOSITORY, POLICY, backup('01T00', takenFrom('good'))]
+  const replaced = backup('02T00', { ...takenFrom('bad'), replacedTime })
+  const isReported = async (name: string, operation: 'Restore' | 'Revert', backupTime?: string, newest = replaced) => {
+    const current = recordedCopy(name, { lineage: { id: 'new', operation, backupTime } })
+    return (await notifiedReasons(...objects, newest, current)).includes('BackupEmpty')
+  }
+  assert.is(await isReported('new', 'Restore', '2026-03-01T00:00:00Z'), false)
+  assert.is(await isReported('good', 'Revert'), false)
+  assert.is(await isReported('new', 'Restore', replacedTime), true)
+  assert.is(await isReported('bad', 'Revert'), true)
+  const replacedAgain = backup('02T00', { ...takenFrom('new'), replacedTime })
+  assert.is(await isReported('new', 'Restore', '2026-03-01T00:00:00Z', replacedAgain), true)
+})
+
+test('a recreated claim does not inherit a failed backup', async () => {
+  const failure = backup('02T00', { phase: 'Failed', message: 'pvc/default/data does not exist' })
+  const createdAfter = (offsetMs: number): ApiObject => {
+    const creationTimestamp = new Date(Date.parse(CLAIM.metadata.creationTimestamp ?? '') + offsetMs).toISOString()
+    return { ...failure, metadata: { ...failure.metadata, creationTimestamp } }
+  }
+  assert.equal(await notifiedReasons(CLAIM, REPOSITORY, POLICY, createdAfter(-1_000)), [])
+  assert.equal(await notifiedReasons(CLAIM, REPOSITORY, POLICY, createdAfter(1_000)), ['BackupFailed'])
 })
 
 test('an unloaded Unit needs backups, unless its state is disposable', async () => {
