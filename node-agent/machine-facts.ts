@@ -15,7 +15,14 @@ import type { SubsystemState } from './machine/subsystem-state.ts'
 import type { AgentOptions } from './options.ts'
 import { idleEngineState } from './pods/engine.ts'
 import type { PressureMonitor } from './pods/pressure/monitor.ts'
+import type { Offenders } from './pressure/offenders.ts'
 import type { AgentEndpoint } from './server/server.ts'
+
+interface Reporters {
+  readonly loadedImages: LoadedImages
+  readonly copies: EarlyErasures
+  readonly offenders: Offenders
+}
 
 const READ_TIMEOUT_MS = 3_000
 
@@ -24,7 +31,7 @@ export function createMachineFactsReader(
   endpoint: AgentEndpoint | undefined,
   manager: SubsystemState,
   pressure: PressureMonitor,
-  { loadedImages, copies }: { readonly loadedImages: LoadedImages; readonly copies: EarlyErasures },
+  { loadedImages, copies, offenders }: Reporters,
 ): () => Promise<MachineFacts> {
   const hasSystemd = driver.kind === 'system' || driver.kind === 'user'
   const checkCloudConfig = cloudConfigWatch(dataDir)
@@ -70,6 +77,7 @@ export function createMachineFactsReader(
       loadedImages: loadedImages.heldIds(),
       preparedTemplates: loadedImages.preparedTemplates(),
       ...manager.containerFiles,
+      offenders: offenders.list(),
       cloudConfig,
       diskFailures: manager.diskFailures,
       docker: manager.docker.isUsed ? manager.docker : idleEngineState(dockerSocket),

@@ -45,10 +45,12 @@ import { openPodIdentities, type PodIdentities } from './pods/identities.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer } from './pods/observed-pod.ts'
 import { openPressureMonitor } from './pods/pressure/monitor.ts'
+import { guardRunnable } from './pressure/guard.ts'
+import { createOffenders, type Offenders } from './pressure/offenders.ts'
 import { restoreTestsRunnable } from './restore-tests/index.ts'
 import type { ActionEvent } from './server/action.ts'
 import { createDelegatedAccess } from './server/delegated-access.ts'
-import { serveAgent } from './server/server.ts'
+import { type AgentEndpoint, serveAgent } from './server/server.ts'
 import { type MachineServices, servicesRunnable } from './services/index.ts'
 import { openStateCopies } from './state-copies/index.ts'
 import { type ManifestState, openStaticObjects, type StaticObjects } from './static/index.ts'
@@ -75,6 +77,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const stopping = new AbortController()
   const manager = initialSubsystemState()
   const events = createRecorder({ client, component: 'flotilla-agent', podSource: 'kubelet', host: name, log })
+  const offenders = createOffenders(events)
   const identities = await openPodIdentities(options)
   const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
   const uploads = createUploads()
@@ -83,30 +86,26 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const { informer: records, checkRollback, noteEarlyErasure } = copies
   const { usage, load, traffic } = createMeters(options, manager, identities, copies)
   const stateCopies = await openStateCopies({ ...machineOptions, records, checkRollback, noteEarlyErasure })
-  const serving = {
-    driver,
+  const endpoint = await openEndpoint(options, manager, events, {
     load,
     usage,
     traffic,
-    pods: () => manager.pods,
     searchLogs: createLogSearch({ machineName: name, archive: logArchive, identities, runtime: () => manager }),
-    access: createDelegatedAccess(client, name),
-    dockerSocket: options.dockerSocket,
-    dataDir,
     upgrades: new Map([...createVolumeStreams(options, uploads), ...createImageSessions(loadedImages, restartGuard)]),
-    log,
     checkRestart: stateCopies.checkRestart,
-    onAction: (actionEvent: ActionEvent) => recordManualAction(actionEvent, events, log),
     signal: stopping.signal,
-    ...(renewal && { onTlsRenewal: renewal.subscribe }),
-  }
-  const endpoint = options.serve && (await serveAgent({ ...options.serve, ...serving }))
-  const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure, { loadedImages, copies })
+  })
+  const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure, {
+    loadedImages,
+    copies,
+    offenders,
+  })
   const reboots = await openRebootReporter({ client, machineName: name, dataDir, events })
   const reporters = { readMachineFacts, reboots }
   const { register, updates } = await createRegistrationAndUpdates(options, manager, reporters, loadedImages)
   renewal?.onCheck(register.wake)
   pressure.subscribe(register.wake)
+  offenders.subscribe(register.wake)
   const network = await createNetwork(options, manager, register, restartGuard)
   const own = await openManifests(options, manager, register)
   const exclusive = createExclusive({ driver, leaseDurationMs, nowUs: monotonicUs, log })
@@ -114,12 +113,12 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const asMember = { ...options, client: membership.client }
   const services = createServicesRunnable({ ...options, events }, network, manager, register)
   const unitDeps = { events, exclusive, stateCopies, staticUnits: own.units, isInRotation: services.isInRotation }
-  const units = await createUnitsRunnable(asMember, manager, register, unitDeps)
+  const units = await createUnitsRunnable(asMember, manager, register, { ...unitDeps, offenders })
   const policies = createPolicies({ ...machineOptions, network, events })
   const transfers = createVolumeReceiver({ ...machineOptions, uploads, stateCopies, loadedImages })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
   const podHistory = { identities, logArchive, onVolumeSize: usage.sizes.setVolume }
-  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, ...podHistory, copies })
+  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, ...podHistory, copies, offenders })
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
     return exclusive.renewed(sentAtUs)
@@ -133,6 +132,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const parts = [
     createDiskMonitor(options, manager, register, { dockerDirectories, listCopies: records.list }),
     ...createAuxiliaryRunnables(options, manager, register),
+    createGuard(options, manager, offenders),
     backupsRunnable({ ...options, copies }),
     ...(await openCompatUnits(options, network)),
     events,
@@ -151,6 +151,32 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     stopping.abort()
     await endpoint?.closed
   }
+}
+
+type EndpointParts = Pick<
+  Parameters<typeof serveAgent>[0],
+  'load' | 'usage' | 'traffic' | 'searchLogs' | 'upgrades' | 'checkRestart' | 'signal'
+>
+
+async function openEndpoint(
+  { client, name, driver, dataDir, dockerSocket, renewal, serve, log }: AgentOptions,
+  manager: SubsystemState,
+  events: EventRecorder,
+  parts: EndpointParts,
+): Promise<AgentEndpoint | undefined> {
+  if (serve === undefined) return undefined
+  return serveAgent({
+    ...serve,
+    ...parts,
+    driver,
+    pods: () => manager.pods,
+    access: createDelegatedAccess(client, name),
+    dockerSocket,
+    dataDir,
+    log,
+    onAction: (actionEvent: ActionEvent) => recordManualAction(actionEvent, events, log),
+    ...(renewal && { onTlsRenewal: renewal.subscribe }),
+  })
 }
 
 function createMeters(
@@ -173,7 +199,9 @@ async function createUnitsRunnable(
   {
     events,
     ...others
-  }: Pick<UnitsOptions, 'exclusive' | 'stateCopies' | 'staticUnits' | 'isInRotation'> & { events: EventRecorder },
+  }: Pick<UnitsOptions, 'exclusive' | 'stateCopies' | 'staticUnits' | 'isInRotation' | 'offenders'> & {
+    events: EventRecorder
+  },
 ): Promise<Runnable> {
   return unitsRunnable({
     client,
@@ -238,6 +266,10 @@ function createPodsRunnable(
       manager.pods = pods
       void linkLogs?.(pods)
     },
+    isConfined: driver.slices !== undefined,
+    onPodControl: (control) => {
+      manager.podControl = control
+    },
     diskFailure: () => manager.diskFailures?.find(({ type }) => type === DISK_FAILURE)?.message,
     conditions: register.conditions,
     onTlsRenewal: renewal?.subscribe,
@@ -279,6 +311,15 @@ function createLostMachinesRunnable(
   const isWorkload = (pid: string): boolean => isWorkloadProcess(pid, manager)
   const onUnreachable = services.setUnreachable
   return lostMachinesRunnable({ client, machineName, dataDir, network, isWorkload, onUnreachable, log })
+}
+
+function createGuard(
+  { driver, evictionHard, log }: AgentOptions,
+  manager: SubsystemState,
+  offenders: Offenders,
+): Runnable {
+  const workloads = { pods: () => manager.podControl, listUnits: () => manager.listUnits?.() ?? [] }
+  return guardRunnable({ ...workloads, slices: driver.slices, evictionHard, offenders, log })
 }
 
 function createDiskMonitor(

@@ -8,6 +8,7 @@ import { LastReboot } from './last-reboot.ts'
 import { LeftBehindData } from './left-behind-data.ts'
 import { ClosedSockets, MachineSockets } from './listening-sockets.ts'
 import { type MachineConditions, summarizeFault } from './machine-faults.ts'
+import { Offender } from './offenders.ts'
 import { PortConflicts } from './port-conflicts.ts'
 import { checkPublicAddress } from './public-address.ts'
 
@@ -198,6 +199,10 @@ export const Machine = defineKind({
           .describe(
             "Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod. With @HASH, only for a pod of another template. With #data, a Compose service that waits for the machine.",
           ),
+        offenders: z
+          .array(Offender)
+          .optional()
+          .describe('Workloads that the machine has stopped or throttled in the last hour, to protect itself.'),
         leftBehindData: z
           .array(LeftBehindData)
           .optional()

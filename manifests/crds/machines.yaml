@@ -488,6 +488,45 @@ spec:
                   type: array
                   items:
                     type: string
+                offenders:
+                  description: Workloads that the machine has stopped or throttled in the last hour, to protect itself.
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      workload:
+                        type: string
+                        description: The workload, as NAMESPACE/KIND/NAME. The namespace of a Unit is empty.
+                      container:
+                        description: The pod's container that used the most.
+                        type: string
+                      resource:
+                        type: string
+                        enum:
+                          - memory
+                          - tasks
+                          - disk
+                          - inodes
+                        description: What it was using up.
+                      used:
+                        type: string
+                        description: How much it used, as a quantity.
+                      action:
+                        type: string
+                        enum:
+                          - Killed
+                          - Stopped
+                          - Throttled
+                        description: "Killed: it restarts with a backoff. Stopped: it waits for the shortage to end. Throttled: it still runs."
+                      time:
+                        type: string
+                        description: When the machine last acted.
+                    required:
+                      - workload
+                      - resource
+                      - used
+                      - action
+                      - time
                 leftBehindData:
                   description: Data of images' VOLUME paths that workloads have left on the machine. It does not expire.
                   type: array

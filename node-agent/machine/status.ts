@@ -92,6 +92,7 @@ export interface MachineFacts {
   /** Undefined until the records have been read. */
   readonly containerFiles?: readonly string[] | undefined
   readonly leftBehindData?: Readonly<Status['leftBehindData']>
+  readonly offenders?: Readonly<Status['offenders']>
   /** The agent's endpoint, if it has one. */
   readonly endpoint: { readonly address: string; readonly port: number } | undefined
   /** The trusted CAs, reported only if the Machine has the CA annotation. */
@@ -127,6 +128,7 @@ export function statusChange(
     ...buildOptionalList('preparedTemplates', before, seen),
     ...buildOptionalList('containerFiles', before, seen),
     ...buildOptionalList('leftBehindData', before, seen),
+    ...buildOptionalList('offenders', before, seen),
     ...(seen.cloudConfig && { cloudConfig: seen.cloudConfig }),
     ...(seen.update && { update: updateStatus(before.update, seen.update, now) }),
     ...(seen.update?.slots && { updateSlots: seen.update.slots }),
@@ -155,7 +157,8 @@ function buildOptionalList(
     | 'loadedImages'
     | 'preparedTemplates'
     | 'containerFiles'
-    | 'leftBehindData',
+    | 'leftBehindData'
+    | 'offenders',
   before: Status,
   seen: MachineFacts,
 ): Partial<Status> {

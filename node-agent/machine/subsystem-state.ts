@@ -7,6 +7,7 @@ import type { DnsState } from '../dns/name-servers.ts'
 import type { NetworkState } from '../network/index.ts'
 import { type EngineState, idleEngineState } from '../pods/engine.ts'
 import type { ObservedPod } from '../pods/observed-pod.ts'
+import type { PodControl } from '../pressure/workloads.ts'
 import type { ManifestState } from '../static/index.ts'
 import type { UpdateState } from '../update/status.ts'
 import type { Registration } from './registration.ts'
@@ -29,6 +30,7 @@ export interface SubsystemState {
   docker: EngineState
   /** The pods as of the last Docker query. */
   pods: readonly ObservedPod[]
+  podControl?: PodControl | undefined
   /** Absent until the API server has sent the machine's units. */
   listUnits?: () => readonly Readonly<Unit>[]
   /** Undefined until the first manifest is found. */

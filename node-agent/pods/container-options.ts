@@ -1,7 +1,9 @@
 /** The Docker create options of a pod's sandbox and containers. Pure. */
+
 import { posix } from 'node:path'
 import type { ContainerCreateOptions, HostConfig, MountSettings } from 'dockerode'
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { podLevelResources } from '../../crds/kubernetes/pod/pod-resources.ts'
 import { withDockerBehavior } from './docker-behavior.ts'
 import { LABEL } from './engine.ts'
 import { hostPortsOf } from './host-ports.ts'
@@ -41,7 +43,7 @@ export interface HostSettings {
   readonly memory: MachineMemory
   /** Undefined selects Docker's default runtime. */
   readonly runtime: string | undefined
-  /** Only for a pod with pod-level resources. */
+  /** The pod's own cgroup if it has pod-level resources, and otherwise that of all pods, if the machine has one. */
   readonly cgroupParent?: string | undefined
 }
 
@@ -49,6 +51,8 @@ export interface HostSettings {
 export interface RuntimeDefaults {
   /** The soft and hard limit. Undefined leaves them to Docker. */
   readonly openFiles?: number | undefined
+  /** Includes threads. */
+  readonly maxTasks?: number
   /** Containers run in systemd scopes that support `OOMPolicy=`. */
   readonly hasOomPolicy?: boolean
 }
@@ -60,8 +64,6 @@ export interface Contents {
   readonly mounts: readonly MountSettings[]
 }
 
-/** Includes threads. Keeps a fork bomb from exhausting the machine's PIDs. */
-const MAX_PROCESSES = 16_384
 /** The kernel's limit for one argument or environment variable. */
 const MAX_ARGUMENT_LENGTH = 128 * 1_024
 /** The most that the kernel takes for all of them together, whatever the stack limit. */
@@ -95,12 +97,9 @@ export function sandboxOptions(
 ): ContainerCreateOptions {
   const { spec } = pod
   const onHost = spec.hostNetwork === true
+  const podCgroup = podLevelResources(spec) && cgroupParent
   const isUnfiltered = spec.shareProcessNamespace !== true && runtime === undefined
-  const bindings: Record<string, { HostPort: string; HostIp?: string }[]> = {}
-  for (const { containerPort, hostPort, hostIP, protocol } of onHost || address ? [] : hostPortsOf(pod)) {
-    const port = `${containerPort}/${protocol.toLowerCase()}`
-    bindings[port] = [...(bindings[port] ?? []), { HostPort: String(hostPort), ...(hostIP && { HostIp: hostIP }) }]
-  }
+  const bindings = onHost || address ? {} : toPortBindings(pod)
   return {
     name: nameOf(pod, 'sandbox', attempt),
     Image: SANDBOX_IMAGE,
@@ -109,7 +108,7 @@ export function sandboxOptions(
       ...labelsOf(pod, attempt),
       [SANDBOX_VERSION_LABEL]: SANDBOX_VERSION,
       ...(address && { [LABEL.address]: address }),
-      ...(cgroupParent && { [LABEL.podCgroup]: cgroupParent }),
+      ...(podCgroup && { [LABEL.podCgroup]: podCgroup }),
     },
     ...(!onHost && { Hostname: kernelHostname(pod) }),
     ExposedPorts: Object.fromEntries(Object.keys(bindings).map((port) => [port, {}])),
@@ -125,10 +124,20 @@ export function sandboxOptions(
       Mounts: sandboxMemoryMounts(pod),
       Sysctls: address ? { ...defaultSysctls, ...podNetworkSysctls(pod, hasIpv6) } : sysctlsOf(pod),
       OomScoreAdj: sandboxOomScoreAdj(memory),
-      ...(cgroupParent && { CgroupParent: cgroupParent, CpuShares: podSizeOf(pod).cpuShares }),
+      ...(cgroupParent && { CgroupParent: cgroupParent }),
+      ...(podCgroup && { CpuShares: podSizeOf(pod).cpuShares }),
       ...(runtime && { Runtime: runtime }),
     },
   }
+}
+
+function toPortBindings(pod: Readonly<Pod>): Record<string, { HostPort: string; HostIp?: string }[]> {
+  const bindings: ReturnType<typeof toPortBindings> = {}
+  for (const { containerPort, hostPort, hostIP, protocol } of hostPortsOf(pod)) {
+    const port = `${containerPort}/${protocol.toLowerCase()}`
+    bindings[port] = [...(bindings[port] ?? []), { HostPort: String(hostPort), ...(hostIP && { HostIp: hostIP }) }]
+  }
+  return bindings
 }
 
 export interface ContainerRequest {
@@ -148,7 +157,7 @@ export interface ContainerRequest {
 
 export function containerOptions(
   { pod, container, attempt, sandboxId, targetId, contents, pinnedId, imageUser, healthCheck }: ContainerRequest,
-  { memory, runtime, cgroupParent, openFiles, hasOomPolicy }: HostSettings & RuntimeDefaults,
+  { memory, runtime, cgroupParent, openFiles, maxTasks, hasOomPolicy }: HostSettings & RuntimeDefaults,
 ): ContainerCreateOptions {
   const { image = '', command, args, workingDir, tty, stdin, stdinOnce } = container
   const environment = new Map(contents.environment.map((line) => [line.split('=', 1)[0] ?? '', line]))
@@ -184,6 +193,7 @@ export function containerOptions(
     HostConfig: {
       ...withDockerBehavior(pod, container, hostConfigOf(pod, container, sandboxId, contents)),
       OomScoreAdj: containerOomScoreAdj(pod, container, memory),
+      ...(maxTasks && { PidsLimit: maxTasks }),
       ...(openFiles && { Ulimits: [{ Name: 'nofile', Soft: openFiles, Hard: openFiles }] }),
       ...(hasOomPolicy && { Annotations: OOM_POLICY_ANNOTATIONS }),
       ...(runtime && { Runtime: runtime }),
@@ -250,7 +260,6 @@ function hostConfigOf(pod: Readonly<Pod>, container: PodContainer, sandboxId: st
     CapDrop: own.capabilities?.drop ?? [],
     GroupAdd: groups.filter((group) => group !== undefined).map(String),
     SecurityOpt: securityOptions(pod, container),
-    PidsLimit: MAX_PROCESSES,
     ...cgroupSettings(sizeOf(pod, container)),
   }
 }

@@ -1,4 +1,4 @@
-/** Evicts pods that exceed their storage limits, and relieves a machine that is short of memory or disk. */
+/** Evicts pods that exceed their storage limits, and relieves a machine that is short of disk. */
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { toleratesPressure } from '../../crds/machine/machine-pressure.ts'
@@ -27,7 +27,7 @@ import {
   totalBytes,
 } from './pressure/policy.ts'
 import { type Shortage, SIGNALS } from './pressure/thresholds.ts'
-import { containerUsage, emptyDirUsage, memoryUsage } from './pressure/usage.ts'
+import { containerUsage, emptyDirUsage } from './pressure/usage.ts'
 import { ContainerError } from './start-failure.ts'
 
 export interface Eviction {
@@ -185,25 +185,25 @@ async function relievePressure(
   }
   const { uid: previous = '', awaitedUntilMs = 0 } = state.victim ?? {}
   if (performance.now() < awaitedUntilMs && isUp(observedOf(previous, options))) return
-  const isOfDisk = (shortage: Shortage) => SIGNALS[shortage.signal].pressure === 'DiskPressure'
-  let [shortage] = await pressure.measure()
-  if (shortage && isOfDisk(shortage) && options.logArchive) {
+  const measure = async (): Promise<Shortage | undefined> =>
+    (await pressure.measure()).find((each) => SIGNALS[each.signal].pressure === 'DiskPressure')
+  let shortage = await measure()
+  if (shortage && options.logArchive) {
     await options.logArchive.prune()
-    shortage = (await pressure.measure())[0]
+    shortage = await measure()
   }
-  if (shortage && isOfDisk(shortage)) {
+  if (shortage) {
     await withDeadline(signal, scaledTimeout(RECLAIM_MS), () => reclaimDisk(state, options)).catch((error: unknown) => {
       signal.throwIfAborted()
       options.log.warn({ err: error }, 'disk space not reclaimed')
     })
-    shortage = (await pressure.measure())[0]
+    shortage = await measure()
   }
   if (shortage === undefined) return
   const candidates: Candidate[] = []
   for (const pod of evictablePods(state, options)) {
     const observed = observedOf(uidOf(pod), options)
-    if (isOfDisk(shortage)) candidates.push({ pod, usedBytes: await diskBytes(pod, observed, options) })
-    else if (isUp(observed)) candidates.push({ pod, usedBytes: memoryUsage(observed) })
+    candidates.push({ pod, usedBytes: await diskBytes(pod, observed, options) })
   }
   const [victim] = rankForEviction(candidates, shortage)
   if (victim === undefined) return

@@ -1,4 +1,5 @@
 /** The dependencies of the pod reconcile loop and its watchdog. */
+
 import type { Logger } from 'pino'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
@@ -9,6 +10,8 @@ import type { LoadedImages } from '../images/index.ts'
 import type { LogArchive } from '../logs/archive.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../network-policy/index.ts'
+import type { Offenders } from '../pressure/offenders.ts'
+import type { PodControl } from '../pressure/workloads.ts'
 import type { MachineServices } from '../services/index.ts'
 import type { ConnectToServer } from './api-upstreams.ts'
 import type { EngineState } from './engine.ts'
@@ -41,6 +44,11 @@ export interface ReconcilerOptions {
   readonly policies?: Pick<Policies, 'enforce' | 'mayExist'>
   /** Without it, pods are evicted only for exceeding their own limits. */
   readonly pressure?: PressureMonitor
+  readonly offenders?: Offenders
+  /** Whether the machine has the slices of lib/os/slices.ts. */
+  readonly isConfined?: boolean
+  /** Called with undefined while there is no connection to Docker. */
+  readonly onPodControl?: (control: PodControl | undefined) => void
   readonly logArchive?: Pick<LogArchive, 'keep' | 'prune'>
   readonly loadedImages?: LoadedImages
   readonly identities?: Pick<PodIdentities, 'track'>

@@ -139,10 +139,12 @@ async function withEngine(
   const images = createImageCleaner(engine, options.dataDir, options.log, options.loadedImages)
   const tools = createTools({ engine, images, files }, options, workers, leaving.signal)
   const unsubscribes = [options.network.subscribe(loop.wake), options.pressure?.subscribe(loop.wake)]
+  const observed = () => rounds.observed
+  options.onPodControl?.({ list: pods.listAllocated, observed, evict: tools.evict })
   const following = Promise.all([
     watchDocker(engine, loop.wake, leaving.signal),
     images.run(leaving.signal),
-    runEvictions({ ...options, ...tools, images, pods: pods.listAllocated, observed: () => rounds.observed }),
+    runEvictions({ ...options, ...tools, images, pods: pods.listAllocated, observed }),
     orderShutdown(options.log, leaving.signal),
   ])
   const runRound = async (): Promise<number> => {
@@ -159,6 +161,7 @@ async function withEngine(
     await runRounds(options, workers, runRound, signal)
   } finally {
     leaving.abort()
+    options.onPodControl?.(undefined)
     tools.probes.retainOnly(new Set())
     for (const unsubscribe of unsubscribes) unsubscribe?.()
     await Promise.all([following, signal.aborted && stopPodsAtShutdown(pods.list(), tools)])

@@ -19,6 +19,8 @@ export interface Cgroups {
   read(group: Group, tree: Tree, file: string): string
   /** Omits values that are not accounted. Returns `known` without further reads if the CPU time is unchanged. */
   usageOf(group: Group, known?: Usage): Usage
+  /** Includes the processes of nested cgroups. */
+  listProcesses(group: Group): number[]
   /** The cgroups of a systemd instance's units, by unit name. `from` is that instance's own cgroup. */
   units(from: string): ReadonlyMap<string, Group>
 }
@@ -42,6 +44,10 @@ export function openCgroups(root = '/sys/fs/cgroup'): Cgroups {
       const tasks =
         parseCounter(read(group, 'pids', 'pids.current')) ?? parseCounter(read(group, 'unified', 'pids.current'))
       return { cpuNs, memory, tasks }
+    },
+    listProcesses: (group) => {
+      const [tree, path] = unified === root ? [root, group('unified')] : [join(root, 'pids'), group('pids')]
+      return path === undefined ? [] : collectProcesses(join(tree, path))
     },
     units: (from) => {
       const found = new Map<string, Group>()
@@ -68,6 +74,13 @@ function collectUnits(tree: string, path: string, found: Map<string, Group>): vo
     // systemd prefixes `_` to names that could collide with the kernel's control files.
     else found.set(name.replace(/^_/, ''), () => below)
   }
+}
+
+function collectProcesses(directory: string): number[] {
+  const own = readTextOrEmpty(join(directory, 'cgroup.procs')).split('\n').map(Number)
+  const nested = listDirectories(directory).flatMap((name) => collectProcesses(join(directory, name)))
+  // A process of another PID namespace is listed as 0.
+  return [...own.filter((pid) => pid > 0), ...nested]
 }
 
 function listDirectories(path: string): string[] {

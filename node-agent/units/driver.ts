@@ -23,8 +23,25 @@ export interface UnitDriver extends UnitControl, UnitObservation, UnitAccess {
   readonly ignored?: (files: readonly UnitFile[]) => Promise<ReadonlyMap<string, readonly string[]>>
   /** Stops exclusive units in time, even without the agent. Required to run exclusive units. */
   readonly fence?: (times: FenceTimes) => Fence
+  /** Only the system instance of systemd confines workloads. */
+  readonly slices?: Slices
   /** Disconnects from the manager. `stopUnits` (used when `up --here` exits) first removes all installed units. */
   close(options?: { readonly stopUnits?: boolean }): Promise<void>
+}
+
+/** The slices of lib/os/slices.ts. */
+export interface Slices {
+  /** The manager's own cgroup. */
+  readonly root: string
+  /** Creates and starts the slices. Idempotent. */
+  prepare(): Promise<void>
+  setBudget(budget: Budget): Promise<void>
+}
+
+/** What all workloads may use together. */
+export interface Budget {
+  readonly memoryBytes: number
+  readonly tasks: number
 }
 
 export interface UnitControl {

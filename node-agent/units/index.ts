@@ -1,4 +1,5 @@
 /** Wires together the Unit informer, the reconcile loop and the API writers of this machine. */
+
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import { Unit } from '../../crds/unit/unit.ts'
@@ -11,6 +12,7 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCacheWriter } from '../cache-writer.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
+import type { Offenders } from '../pressure/offenders.ts'
 import type { IsInRotation } from '../services/departures.ts'
 import type { StateGate } from '../state-copies/gate.ts'
 import type { StaticObjectSource } from '../static/index.ts'
@@ -45,6 +47,7 @@ export interface UnitsOptions
   readonly exclusive: Exclusive
   readonly stateCopies: StateGate
   readonly isInRotation: IsInRotation
+  readonly offenders?: Pick<Offenders, 'findHold' | 'subscribe'>
   /** Static Units, which run regardless of the API server. */
   readonly staticUnits: StaticObjectSource<Unit>
   readonly log: Logger
@@ -91,6 +94,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
     wake()
   })
   exclusive.onTerm(wake)
+  options.offenders?.subscribe(wake)
   const claims = createClaims({ client, machineName, units, state, objectCache, exclusive, wake, signal, log })
   const staleClaims = createStaleClaimSearch({ client, state, wake, log })
   // A claimed unit cannot move until a pass releases it, so nothing is claimed while passes fail.
@@ -118,6 +122,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
     },
     stateCopies: options.stateCopies,
     isInRotation: options.isInRotation,
+    findHold: options.offenders?.findHold,
     isOnline: () => isOnline,
     sources: sources.resolve,
     onReconciled: statusWriter.update,

@@ -1,5 +1,6 @@
 /** Collects the desired and actual state into the observation that `plan` takes. */
 
+import { totalmem } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { hasStoppedFinalizer } from '../../crds/unit/unit-exclusive.ts'
@@ -9,6 +10,7 @@ import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { StateVerdict } from '../state-copies/gate.ts'
 import type { AgentState } from './agent-state.ts'
 import { effectiveDesiredState, unitNameOf } from './bound-units.ts'
+import { confinementDropIns } from './confinement.ts'
 import type { UnitDriver } from './driver.ts'
 import { type Exclusive, isExclusive } from './exclusive.ts'
 import type { DesiredUnit, Observation } from './plan.ts'
@@ -28,17 +30,18 @@ export interface ObserveInput {
   readonly isWaiting: (unit: Readonly<Unit>) => boolean
   /** Resolves with the verdict on each stateful unit, by UID. */
   readonly checkState?: () => Promise<ReadonlyMap<string, StateVerdict>>
+  readonly findHold?: ((unit: Readonly<Unit>) => string | undefined) | undefined
   readonly exclusive: Pick<Exclusive, 'gates' | 'refusal' | 'term' | 'dropIns'>
 }
 
-type Observer = Pick<UnitDriver, 'kind' | 'installed' | 'invocation' | 'observe' | 'unsupported'>
+type Observer = Pick<UnitDriver, 'kind' | 'installed' | 'invocation' | 'observe' | 'unsupported' | 'slices'>
 
 /** Rejects with DriverUnavailableError while the manager is unreachable, without discarding state. */
 export async function observe(driver: Observer, state: AgentState, now: ObserveInput): Promise<Observation> {
   // A claim that completes while the manager is queried is not in `now.units`, and must not be planned again.
   const busy = [...state.inFlight]
   if (state.needsResync) await readInstalled(driver, state)
-  const rendered = now.units.map((unit) => desiredUnit(unit, driver, state, now))
+  const rendered = now.units.map((unit) => withHold(desiredUnit(unit, driver, state, now), now.findHold?.(unit)))
   await skipNeedlessRestarts(rendered, state.records, driver)
   await readStates(driver, state, rendered, now.nowMs)
   const verdicts = (await now.checkState?.()) ?? new Map<string, StateVerdict>()
@@ -65,6 +68,10 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
     hasLease: now.exclusive.term() !== undefined,
     waiting: new Set([...busy, ...state.inFlight, ...unitsInBackoff(desired, state, now.nowMs)]),
   }
+}
+
+function withHold(unit: DesiredUnit, hold: string | undefined): DesiredUnit {
+  return hold === undefined ? unit : { ...unit, hold }
 }
 
 /** A simple service is briefly active before its setup fails. */
@@ -216,7 +223,8 @@ function readUnit(
   const isForOthers = isTemplate(unitNameOf(unit))
   const isFenced = isExclusive(unit)
   const missing = isWaiting(unit) ? TEMPLATE_PENDING : missingSources(unit, sources)
-  const file = renderUnit(unit, sources, exclusive.dropIns(unit))
+  const confinement = driver.slices ? confinementDropIns(unit, totalmem()) : []
+  const file = renderUnit(unit, sources, [...confinement, ...exclusive.dropIns(unit)])
   return {
     uid: uidOf(unit),
     name: unit.metadata.name,

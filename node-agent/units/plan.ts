@@ -35,6 +35,8 @@ export interface DesiredUnit extends UnitId {
   readonly unsupported: string | undefined
   /** A missing source that blocks the start. */
   readonly missing: MissingSource | undefined
+  /** Why the machine keeps the unit stopped for now, to protect itself. */
+  readonly hold?: string
   /** False for an exclusive unit while the API server is unreachable. */
   readonly startable: boolean
   /** Present for exclusive units. */
@@ -139,6 +141,7 @@ function planDesired(unit: DesiredUnit, observation: Observation, byName: ByName
 function planRun(unit: DesiredUnit, observation: Observation): Action[] {
   const installed = observation.installed.get(unit.unitName)?.filesHash
   const record = observation.records.get(unit.uid)
+  if (unit.hold !== undefined) return planHeld(unit, observation)
   // A running unit is unaffected: only the next start needs the missing source.
   if (unit.missing !== undefined) return unit.desiredState === 'loaded' ? planLoaded(unit, observation) : []
   const first = planGate(unit, observation)
@@ -148,6 +151,13 @@ function planRun(unit: DesiredUnit, observation: Observation): Action[] {
     ...(unit.desiredState === 'loaded' ? planLoaded(unit, observation) : planLaunched(unit, observation, installed)),
     ...(install === undefined ? [] : [createAction('install', unit, install)]),
   ]
+}
+
+/** The stop cancels systemd's own restart, and makes the agent start the unit when the hold is over. */
+function planHeld(unit: DesiredUnit, { observed, records }: Observation): Action[] {
+  const seen = observed.get(unit.unitName)
+  const isDue = !isStopping(seen) && (records.get(unit.uid)?.started === true || isRunning(seen))
+  return isDue ? [createAction('stop', unit, 'it was using up a resource of the machine')] : []
 }
 
 /**

@@ -33,6 +33,7 @@ export interface ReconcilerDeps extends Omit<ApplyDeps, 'unit'> {
   readonly exclusive: Exclusive
   readonly stateCopies: StateGate
   readonly isInRotation: IsInRotation
+  readonly findHold?: ObserveInput['findHold']
   /** Called after each pass with the desired units. */
   readonly onReconciled: (desired: readonly DesiredUnit[]) => void
   /** Called with the error while the manager is unreachable, and with undefined once it responds. */
@@ -75,8 +76,8 @@ async function runPass(deps: ReconcilerDeps, wake: () => void): Promise<Result> 
   await apply(due, observation, { ...deps, unit })
   state.departingSinceMs = departingSinceMs
   onReconciled(observation.desired)
-  const awaitsState = observation.desired.some(({ missing }) => missing?.reason === 'StateMissing')
-  return scheduleNextPass(due, awaitsState, deps)
+  const isWaiting = observation.desired.some(({ missing, hold }) => missing?.reason === 'StateMissing' || hold)
+  return scheduleNextPass(due, isWaiting, deps)
 }
 
 function observeInput(deps: ReconcilerDeps): ObserveInput {
@@ -96,17 +97,18 @@ function observeInput(deps: ReconcilerDeps): ObserveInput {
     nowMs: nowMs(),
     sources: sources(named, online),
     isWaiting: (unit) => online && templates.isWaiting(unit),
+    findHold: deps.findHold,
     exclusive,
   }
 }
 
 /** The manager signals when a stop completes; an immediate pass would only repeat the request. */
-function scheduleNextPass(done: readonly Action[], awaitsState: boolean, { state, nowMs }: ReconcilerDeps): Result {
+function scheduleNextPass(done: readonly Action[], isWaiting: boolean, { state, nowMs }: ReconcilerDeps): Result {
   const hasChanges = done.some(({ do: verb }) => verb !== 'stop' && verb !== 'keep')
   if (hasChanges) return AGAIN
   const isStopping = done.some(({ do: verb }) => verb === 'stop')
-  // No event reports that a state directory is back.
-  const intervalMs = isStopping || awaitsState ? RETRY_MS : RESYNC_MS
+  // No event reports that a state directory is back, or that a hold is over.
+  const intervalMs = isStopping || isWaiting ? RETRY_MS : RESYNC_MS
   return { requeueAfterMs: Math.min(intervalMs, nextCheckMs(state, nowMs())) }
 }
 

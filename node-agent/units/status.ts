@@ -125,6 +125,7 @@ function verdict(facts: UnitReportInput, isHere: boolean): ActiveVerdict {
   if (conflictingUnit !== undefined)
     return activeFalse('Refused', `the name ${unit.unitName} belongs to the older Unit ${conflictingUnit} here`)
   if (refusal !== undefined) return activeFalse('Refused', appendStillRunning(withHint(refusal, unit.unitName), facts))
+  if (unit.hold !== undefined) return activeFalse('Failed', unit.hold)
   if (isBlockedBySource(facts)) return activeFalse(unit.missing?.reason ?? 'ConfigMissing', missingText(facts))
   if (!isHere || observed === undefined) return activeFalse('Stopped', isHere ? 'not running' : 'not installed yet')
   if (BAD_LOAD_STATES.has(observed.loadState)) return activeFalse('Refused', `the unit file is ${observed.loadState}`)

@@ -28,6 +28,7 @@ import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { PartialObject, View } from '../view.ts'
 import { findExpiringCertificates } from './ingress.ts'
 import { findLeftBehindData } from './left-behind-data.ts'
+import { findOffenders } from './offenders.ts'
 import { checkRecoveredImage, findRecoveredImages } from './recovered-images.ts'
 import { checkResize } from './resize.ts'
 import { isOfKind, toObjectRef, type Warning } from './result.ts'
@@ -58,6 +59,7 @@ export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
       ...toProblem(subject, warning),
       summary: 'has data outside its volumes',
     })),
+    ...findOffenders(view).map(({ subject, summary, warning }) => ({ ...toProblem(subject, warning), summary })),
     ...Array.from(findLeftBehindData(view).values(), ({ subject, warning }) => toProblem(subject, warning)),
   ]
 }
@@ -76,6 +78,8 @@ export function explainAdvanceWarnings(object: PartialObject, assessment: Assess
   if (isOfKind(object, Pod)) warnings.push(...checkUnmountedData(object as Pod))
   const leftBehind = findLeftBehindData(view).get(object.metadata.uid)
   if (leftBehind) warnings.push(leftBehind.warning)
+  for (const { subject, warning } of findOffenders(view))
+    if (subject.metadata.uid === object.metadata.uid) warnings.push(warning)
   if (warnings.length === 0) return assessment
   const because = [...assessment.because, ...warnings.map(({ reason, message }) => `${reason}: ${message}`)]
   const next = [...assessment.next, ...new Set(warnings.flatMap((warning) => warning.next ?? []))]

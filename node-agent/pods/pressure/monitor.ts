@@ -8,9 +8,9 @@ import type { MachineWarning } from '../../../crds/machine/machine-warnings.ts'
 import type { NewCondition } from '../../../lib/controller/conditions.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
-import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { type Clock, sleep, systemClock } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
+import { readMemory } from '../../pressure/readings.ts'
 import { openCgroups } from '../../stats/cgroups.ts'
 import type { DockerDirectories } from '../docker-directories.ts'
 import { volumesRoot } from '../volumes/presence.ts'
@@ -63,7 +63,9 @@ export async function openPressureMonitor(options: MonitorOptions): Promise<Pres
   const measure = async () => {
     const imageDisks = [...new Set([docker.images, docker.data])].map((path) => readDisk('imagefs', path))
     const disks = await Promise.all([readDisk('nodefs', dataDir), ...imageDisks])
-    const shortages = [readMemory(), ...disks].flatMap((readings) => findShortages(thresholds, readings))
+    const shortages = [{ 'memory.available': readMemory(openCgroups()) }, ...disks].flatMap((readings) =>
+      findShortages(thresholds, readings),
+    )
     const before = conditions()
     const atMs = clock.monotonicMs()
     for (const type of PRESSURES) {
@@ -147,17 +149,4 @@ function listDataPaths(copies: readonly Copy[], dataDir: string): string[] {
   const inUse = copies.filter(({ status }) => status?.role === 'Current' && status.report?.state === 'Present')
   const paths = inUse.flatMap(({ status }) => status?.report?.paths ?? [])
   return [...new Set(paths)].filter((path) => !isWithin(path, volumesRoot(dataDir)))
-}
-
-/** A machine that is itself a container is also bound by the limit of its root cgroup. */
-function readMemory(): Readings {
-  const meminfo = readTextOrEmpty('/proc/meminfo')
-  const bytes = (name: string) => Number(new RegExp(`^${name}: +(\\d+) kB$`, 'm').exec(meminfo)?.[1] ?? 0) * 1_024
-  const [available, capacity] = [bytes('MemAvailable'), bytes('MemTotal')]
-  const limit = Number(
-    readTextOrEmpty('/sys/fs/cgroup/memory.max') || readTextOrEmpty('/sys/fs/cgroup/memory/memory.limit_in_bytes'),
-  )
-  if (!(limit > 0 && limit < capacity)) return { 'memory.available': { available, capacity } }
-  const used = openCgroups().usageOf(() => '/').memory?.workingSetBytes ?? 0
-  return { 'memory.available': { available: Math.max(0, Math.min(available, limit - used)), capacity: limit } }
 }

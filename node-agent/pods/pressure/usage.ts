@@ -1,17 +1,15 @@
-/** Measures a pod's memory and disk usage. */
+/** Measures a pod's disk usage. */
 
 import { access, readdir, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import type { ContainerInspectInfo, ContainerInspectOptions } from 'dockerode'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { run } from '../../../lib/os/command.ts'
-import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { uidOf } from '../../bound-objects.ts'
-import { openCgroups, parseProcCgroup } from '../../stats/cgroups.ts'
 import type { Engine } from '../engine.ts'
-import { isRunning, type ObservedPod } from '../observed-pod.ts'
+import type { ObservedPod } from '../observed-pod.ts'
 import type { PodVolume } from '../plan.ts'
 
 /** Bytes by name. */
@@ -29,14 +27,6 @@ interface Sources {
 
 /** Both Docker and `du` walk the whole tree. */
 const WALK_MS = 60_000
-
-/** The working set of the running containers, in bytes. */
-export function memoryUsage({ containers }: ObservedPod): number {
-  const cgroups = openCgroups()
-  const running = [...containers.values()].flat().filter(isRunning)
-  const usages = running.map(({ pid }) => cgroups.usageOf(parseProcCgroup(readTextOrEmpty(`/proc/${pid}/cgroup`))))
-  return usages.reduce((sum, { memory }) => sum + (memory?.workingSetBytes ?? 0), 0)
-}
 
 /** The size of each container's latest run. */
 export async function containerUsage({ containers }: ObservedPod, sources: Sources): Promise<DiskUsage['containers']> {

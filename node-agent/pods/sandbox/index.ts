@@ -2,6 +2,7 @@
  * Prepares pod sandboxes and their containers for Docker. A security field is either enforced or keeps the pod from starting:
  * every method that returns Docker options rejects with a ContainerError that names the field.
  */
+
 import type { ContainerCreateOptions } from 'dockerode'
 import type { Logger } from 'pino'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
@@ -15,6 +16,9 @@ import { errorMessage } from '../../../lib/util/errors.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { readKeepaliveSysctls } from '../../lost-machines/keepalive.ts'
 import type { MachineNetwork } from '../../network/index.ts'
+import { planContainerTasks } from '../../pressure/policy.ts'
+import { readTasks } from '../../pressure/readings.ts'
+import { openCgroups } from '../../stats/cgroups.ts'
 import { type ContainerRequest, containerOptions, sandboxOptions } from '../container-options.ts'
 import { type Engine, type EngineContainer, LABEL } from '../engine.ts'
 import { hasIpv6 } from '../network/port-listeners.ts'
@@ -22,7 +26,7 @@ import { annotatedUser } from '../run-as-user.ts'
 import { ContainerError } from '../start-failure.ts'
 import { createDnsFiles, type DnsFiles } from './dns-files.ts'
 import { type DockerQueries, dockerQueries, isLegacySandbox } from './docker-queries.ts'
-import { limitPodCgroup, podCgroupParent } from './pod-cgroup.ts'
+import { limitPodCgroup, podCgroupParent, sharedCgroupParent } from './pod-cgroup.ts'
 import { readMachineMemory } from './resources.ts'
 import { createRuntimeDefaults } from './runtime-defaults.ts'
 import { containerRefusal, podRefusal, type Refusal, seLinuxWarning, sysctlRefusal } from './security.ts'
@@ -35,6 +39,8 @@ export interface SandboxesOptions {
   readonly events: Pick<EventRecorder, 'record'>
   /** Names and `prefix*` patterns that pods may set in addition to the safe sysctls. */
   readonly allowedUnsafeSysctls?: readonly string[] | undefined
+  /** Whether the machine has the slices of lib/os/slices.ts. */
+  readonly isConfined?: boolean | undefined
   readonly log: Logger
   readonly signal: AbortSignal
 }
@@ -57,10 +63,11 @@ export interface Sandboxes {
 const API_TIMEOUT_MS = 30_000
 
 export function createSandboxes(options: SandboxesOptions): Sandboxes {
-  const { engine, events, allowedUnsafeSysctls = [] } = options
+  const { engine, events, allowedUnsafeSysctls = [], isConfined = false } = options
   const docker = dockerQueries(engine)
   const memory = readMachineMemory()
   const runtimeDefaults = createRuntimeDefaults(docker)
+  const findSharedParent = async () => (isConfined ? sharedCgroupParent(await docker.cgroupDriver()) : undefined)
   const onWarning = ({ metadata }: Readonly<Pod>, warning: { reason: string; message: string }) =>
     events.record({ apiVersion: 'v1', kind: 'Pod', metadata }, { type: 'Warning', ...warning })
   return {
@@ -69,7 +76,9 @@ export function createSandboxes(options: SandboxesOptions): Sandboxes {
       refuse(await podRefusal(pod, allowedUnsafeSysctls, docker.features))
       const runtime = await runtimeOf(pod, docker, options)
       const address = pod.spec.hostNetwork ? undefined : await allocate()
-      const cgroupParent = podLevelResources(pod.spec) && podCgroupParent(uidOf(pod), await docker.cgroupDriver())
+      const cgroupParent = podLevelResources(pod.spec)
+        ? podCgroupParent(uidOf(pod), await docker.cgroupDriver(), isConfined)
+        : await findSharedParent()
       const network = { hasIpv6: hasIpv6(), defaultSysctls: address ? await readKeepaliveSysctls() : {} }
       return sandboxOptions(pod, attempt, address, { memory, runtime, cgroupParent, ...network })
     },
@@ -90,9 +99,16 @@ export function createSandboxes(options: SandboxesOptions): Sandboxes {
       }
       const warning = await seLinuxWarning(pod, container, docker.features)
       if (warning) onWarning(pod, warning)
-      const cgroupParent =
-        podLevelResources(pod.spec) && (await docker.inspect(sandboxId)).Config.Labels[LABEL.podCgroup]
-      return containerOptions(request, { memory, runtime, cgroupParent, ...(await runtimeDefaults(sandboxId)) })
+      const podCgroup = podLevelResources(pod.spec) && (await docker.inspect(sandboxId)).Config.Labels[LABEL.podCgroup]
+      const cgroupParent = podCgroup ?? (await findSharedParent())
+      const maxTasks = planContainerTasks(readTasks(openCgroups()).capacity)
+      return containerOptions(request, {
+        memory,
+        runtime,
+        cgroupParent,
+        maxTasks,
+        ...(await runtimeDefaults(sandboxId)),
+      })
     },
     async limitPod(pod, { labels, pid }) {
       if (podLevelResources(pod.spec) === undefined) return

@@ -1,28 +1,56 @@
 /**
- * The cgroup that limits the sum of a pod's containers. Only a pod with pod-level resources has one.
+ * The cgroup that limits the sum of a pod's containers. Only a pod with pod-level resources has one. The containers of
+ * other pods share a parent.
  *
  * Docker creates it as the cgroup parent of the sandbox, but can neither limit nor remove it. With Docker's systemd
  * driver it is a slice, which must be changed through systemd: a reload would undo writes to its files.
  */
+
 import { existsSync, readdirSync } from 'node:fs'
 import { rm, rmdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
+import { POD_SLICE, WORKLOAD_SLICE } from '../../../lib/os/slices.ts'
 import { parseProcCgroup } from '../../stats/cgroups.ts'
 import { type ContainerSize, CPU_PERIOD_US, podSizeOf } from './resources.ts'
 
 const ROOT = '/sys/fs/cgroup'
 
-/** A dash in a slice's name starts a new level. */
-const sliceOf = (uid: string) => `system-flotilla_pod_${uid.replace(/\W/g, '_')}.slice`
-const directoryOf = (uid: string) => `/docker/flotilla_pod_${uid.replace(/\W/g, '_')}`
 const isCgroupV2 = () => existsSync(join(ROOT, 'cgroup.controllers'))
 
-/** The pod is a sibling of Docker's other containers, so that its CPU shares compete with theirs. */
-export function podCgroupParent(uid: string, cgroupDriver: string | undefined): string {
-  return cgroupDriver === 'systemd' ? sliceOf(uid) : directoryOf(uid)
+/** Where the containers of all pods are, with each of Docker's cgroup drivers. */
+interface Location {
+  readonly slice: string
+  /** The slice's cgroup. */
+  readonly slicePath: string
+  readonly directory: string
+}
+
+/** The directory is not the slice's, because systemd manages the controllers of that. */
+const CONFINED: Location = {
+  slice: POD_SLICE,
+  slicePath: join(WORKLOAD_SLICE, POD_SLICE),
+  directory: `/${WORKLOAD_SLICE}/pods`,
+}
+/** Docker's default, on a machine without our slices and for the pods that release 0.5.0 has started. */
+const UNCONFINED: Location = { slice: 'system.slice', slicePath: 'system.slice', directory: '/docker' }
+
+const nameOf = (uid: string) => `flotilla_pod_${uid.replace(/\W/g, '_')}`
+/** A dash in a slice's name starts a new level. */
+const sliceOf = (uid: string, { slice }: Location) => slice.replace('.slice', `-${nameOf(uid)}.slice`)
+const directoryOf = (uid: string, { directory }: Location) => join(directory, nameOf(uid))
+
+/** The cgroup parent of the containers whose pod has no cgroup of its own. */
+export function sharedCgroupParent(cgroupDriver: string | undefined): string {
+  return cgroupDriver === 'systemd' ? CONFINED.slice : CONFINED.directory
+}
+
+/** The pod is a sibling of the other containers, so that its CPU shares compete with theirs. */
+export function podCgroupParent(uid: string, cgroupDriver: string | undefined, isConfined: boolean): string {
+  const location = isConfined ? CONFINED : UNCONFINED
+  return cgroupDriver === 'systemd' ? sliceOf(uid, location) : directoryOf(uid, location)
 }
 
 /** The directories of the pod's cgroup, which are the same on cgroup v2. */
@@ -96,16 +124,20 @@ function requireLimit(file: string, limit: number): void {
 
 /** Call it once the pod's containers are removed. Does nothing for a pod without a cgroup. */
 export async function removePodCgroup(uid: string): Promise<void> {
-  const slice = sliceOf(uid)
+  for (const location of [CONFINED, UNCONFINED]) await removeFrom(location, uid)
+}
+
+async function removeFrom(location: Location, uid: string): Promise<void> {
+  const slice = sliceOf(uid, location)
   const hierarchies = isCgroupV2() || !existsSync(ROOT) ? [ROOT] : readdirSync(ROOT).map((name) => join(ROOT, name))
   const findDirectories = (path: string) => hierarchies.map((root) => join(root, path)).filter((one) => existsSync(one))
-  const slicePath = join('system.slice', slice)
+  const slicePath = join(location.slicePath, slice)
   if (findDirectories(slicePath).length > 0) {
     // "systemctl revert" would reload systemd.
     await rm(`/run/systemd/system.control/${slice}.d`, { recursive: true, force: true })
     await runOrThrow('systemctl', ['stop', slice])
   }
   // On cgroup v1, the runtime also creates the slice in hierarchies that systemd does not manage.
-  for (const directory of [slicePath, directoryOf(uid)].flatMap(findDirectories))
+  for (const directory of [slicePath, directoryOf(uid, location)].flatMap(findDirectories))
     if (existsSync(directory)) await rmdir(directory)
 }

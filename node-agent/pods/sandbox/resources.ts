@@ -101,7 +101,12 @@ function oomScoreAdjByQos({ spec }: Readonly<Pod>, container: PodContainer, capa
   // A sidecar must not be killed before the containers that depend on it.
   const floor = container.restartPolicy === 'Always' ? Math.min(...spec.containers.map(requestOf)) : 0
   const request = Math.max(floor, requestOf(container)) + unclaimedMemoryShare(spec)
-  return clamp(1_000 - Math.floor((1_000 * request) / capacityBytes), BURSTABLE_OOM_SCORE_ADJ)
+  return oomScoreAdjByRequest(request, capacityBytes)
+}
+
+/** Makes the kernel rank processes by how far they exceed their requests. */
+export function oomScoreAdjByRequest(requestedBytes: number, capacityBytes: number): number {
+  return clamp(1_000 - Math.floor((1_000 * requestedBytes) / capacityBytes), BURSTABLE_OOM_SCORE_ADJ)
 }
 
 /** In bytes: each container's part of the pod-level request that no container requests itself. */

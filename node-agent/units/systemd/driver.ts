@@ -1,4 +1,5 @@
 /** The systemd unit driver. Uses the system manager as root and the user manager otherwise. */
+
 import { readdir, readFile } from 'node:fs/promises'
 import { constants } from 'node:os'
 import { join } from 'node:path'
@@ -28,6 +29,7 @@ import {
 import { readJournal, streamJournal } from './journal.ts'
 import { listeningSockets } from './listening.ts'
 import { createUnitObserver, explainUnit } from './observe.ts'
+import { openSlices } from './slices.ts'
 import { isMachineOwned, readUnitSearchPath } from './takeover.ts'
 import { findIgnoredSettings, removeStaleCandidates, verifier } from './verify.ts'
 
@@ -75,7 +77,7 @@ export async function openSystemdDriver(options: SystemdDriverOptions): Promise<
     changes: (signal) => coalesce(bus.onHint, signal),
     explain: (name) => explainUnit(bus, name, kind === 'user' ? 'USER_UNIT' : 'UNIT'),
     journal: (name, options) => readJournal([`${kind === 'user' ? '--user-unit' : '--unit'}=${name}`], options),
-    ...(kind === 'system' && { fence: (times: FenceTimes) => systemdFence(bus, times) }),
+    ...(kind === 'system' && { fence: (times: FenceTimes) => systemdFence(bus, times), slices: await openSlices(bus) }),
     ...createSystemdAccess(bus, kind),
     ignored: (files) =>
       findIgnoredSettings(

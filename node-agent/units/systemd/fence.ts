@@ -4,8 +4,8 @@
  * timer that elapses immediately. One timer is always active, so the agent may crash at any point.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
-import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
-import { basename, dirname, join } from 'node:path'
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
 import { Variant } from 'dbus-next'
 import { monotonicUs } from '../../../lib/time/clock.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
@@ -29,9 +29,8 @@ import {
   untilOfTimer,
   WATCHDOG,
 } from './fence-units.ts'
-import { reload } from './files.ts'
+import { RUNTIME_UNIT_DIR, reload, writeIfChanged } from './files.ts'
 
-const RUNTIME_UNIT_DIR = '/run/systemd/system'
 const JOB_TIMEOUT_MS = 1_000
 /** Stopping the target includes the grace period of its units. */
 const TARGET_STOP_TIMEOUT_MS = 60_000
@@ -119,14 +118,6 @@ async function writeFiles(times: FenceTimes): Promise<boolean> {
     fenceFiles(times).map(({ name, content }) => writeIfChanged(join(RUNTIME_UNIT_DIR, name), content)),
   )
   return changes.includes(true)
-}
-
-async function writeIfChanged(path: string, content: string): Promise<boolean> {
-  if ((await readFile(path, 'utf8').catch(() => undefined)) === content) return false
-  const fresh = join(dirname(path), `.${basename(path)}`)
-  await writeFile(fresh, content, { mode: 0o644 })
-  await rename(fresh, path)
-  return true
 }
 
 async function open(bus: SystemdBus, uid: string): Promise<string | undefined> {

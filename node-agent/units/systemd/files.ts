@@ -3,7 +3,7 @@
  * A reload costs 100 ms, so there is one per batch, and only if the file of a loaded unit changed.
  */
 import type { Dirent } from 'node:fs'
-import { mkdir, readdir, readlink, rename, rm, rmdir, symlink } from 'node:fs/promises'
+import { mkdir, readdir, readFile, readlink, rename, rm, rmdir, symlink, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { parseUnit, UnitFileError } from '../../../crds/unit/unit-syntax.ts'
 import { listIfExists } from '../../../lib/os/files.ts'
@@ -16,6 +16,7 @@ import { catchRefusal, type SystemdBus } from './bus.ts'
 import { readUnitSearchPath, restorePackageUnits, takeOver, type UnitSearchPath } from './takeover.ts'
 import type { Verify } from './verify.ts'
 
+export const RUNTIME_UNIT_DIR = '/run/systemd/system'
 /** A reload re-reads every unit of the machine; on a slow one it takes seconds. */
 const RELOAD_TIMEOUT_MS = 60_000
 /** `runtime` links live in /run and are gone after a boot, `force` replaces stale ones. */
@@ -130,6 +131,15 @@ export async function removeFiles(bus: SystemdBus, dir: UnitDirectory, names: re
   await dir.remove(names)
 }
 
+/** For the agent's own units. Returns whether the file has changed. */
+export async function writeIfChanged(path: string, content: string): Promise<boolean> {
+  if ((await readFile(path, 'utf8').catch(() => undefined)) === content) return false
+  const fresh = join(dirname(path), `.${basename(path)}`)
+  await writeFile(fresh, content, { mode: 0o644 })
+  await rename(fresh, path)
+  return true
+}
+
 export async function reload(bus: SystemdBus): Promise<void> {
   await bus.manager('Reload', '', [], scaledTimeout(RELOAD_TIMEOUT_MS))
 }
@@ -155,7 +165,7 @@ async function batchOrIndividually(
 }
 
 /** The units, or instances of templates, that systemd has loaded. Listing by pattern loads nothing. */
-async function listLoaded(bus: SystemdBus, names: readonly string[]): Promise<readonly string[]> {
+export async function listLoaded(bus: SystemdBus, names: readonly string[]): Promise<readonly string[]> {
   if (names.length === 0) return []
   const patterns = names.map((name) => (splitUnitName(name).isTemplate ? name.replace('@', '@*') : name))
   const [rows] = await bus.manager('ListUnitsByPatterns', 'asas', [[], patterns])

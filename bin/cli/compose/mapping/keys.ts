@@ -92,7 +92,10 @@ const RESOURCE_RULES: readonly KeyRule[] = [
   honored('runtime', 'only `runc`'),
   honored('devices', '`/dev/net/tun`; others only with `privileged: true`'),
   warning('ulimits', "containers get the limits of the machine's Docker"),
-  warning('pids_limit deploy.resources.limits.pids', 'every container is limited to 16384 processes'),
+  warning(
+    'pids_limit deploy.resources.limits.pids',
+    'every container is limited to 16384 processes, or fewer on a small machine',
+  ),
   warning(
     'cpu_shares cpu_count cpu_percent cpuset cpu_rt_period cpu_rt_runtime',
     'use "cpus" or "deploy.resources.reservations.cpus"',

@@ -1,0 +1,16 @@
+/** The workloads that a machine has stopped or throttled, because they were using up one of its resources. */
+import * as z from 'zod'
+
+export const Offender = z.strictObject({
+  workload: z.string().describe('The workload, as NAMESPACE/KIND/NAME. The namespace of a Unit is empty.'),
+  container: z.string().optional().describe("The pod's container that used the most."),
+  resource: z.enum(['memory', 'tasks', 'disk', 'inodes']).describe('What it was using up.'),
+  used: z.string().describe('How much it used, as a quantity.'),
+  action: z
+    .enum(['Killed', 'Stopped', 'Throttled'])
+    .describe(
+      'Killed: it restarts with a backoff. Stopped: it waits for the shortage to end. Throttled: it still runs.',
+    ),
+  time: z.string().describe('When the machine last acted.'),
+})
+export type Offender = z.output<typeof Offender>

@@ -1,0 +1,52 @@
+/** Creates the slices of lib/os/slices.ts in the system instance of systemd, and sets their budget. */
+import { mkdir } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { Variant } from 'dbus-next'
+import { BACKGROUND_SLICE, POD_SLICE, UNIT_SLICE, WORKLOAD_SLICE } from '../../../lib/os/slices.ts'
+import type { Slices } from '../driver.ts'
+import type { SystemdBus } from './bus.ts'
+import { listLoaded, RUNTIME_UNIT_DIR, reload, writeIfChanged } from './files.ts'
+
+/** By default, a shutdown stops a slice at once, and so kills the containers before the agent has stopped them in order. */
+const OUTLASTS_SHUTDOWN = 'DefaultDependencies=no'
+const RUNTIME = true
+
+/** The default weight is 100. It matters only while processes compete. */
+function renderSlice(description: string, weight: number): string {
+  const settings = [`CPUWeight=${weight}`, `IOWeight=${weight}`, 'MemoryAccounting=yes', 'TasksAccounting=yes']
+  return ['[Unit]', `Description=${description}`, OUTLASTS_SHUTDOWN, '', '[Slice]', ...settings, ''].join('\n')
+}
+
+const SLICES: Readonly<Record<string, string>> = {
+  [WORKLOAD_SLICE]: renderSlice('Workloads of Flotilla', 25),
+  [POD_SLICE]: renderSlice('Pods of Flotilla', 100),
+  [UNIT_SLICE]: renderSlice('Units of Flotilla', 100),
+  [BACKGROUND_SLICE]: renderSlice('Backups and transfers of Flotilla', 10),
+}
+/** Applies to the slices of single pods. */
+const POD_DROP_IN = `${POD_SLICE.replace('.slice', '-.slice')}.d/flotilla.conf`
+
+export async function openSlices(bus: SystemdBus): Promise<Slices> {
+  const names = Object.keys(SLICES)
+  const write = async ([name, content]: readonly [string, string]): Promise<boolean> => {
+    const path = join(RUNTIME_UNIT_DIR, name)
+    await mkdir(dirname(path), { recursive: true, mode: 0o755 })
+    return writeIfChanged(path, content)
+  }
+  return {
+    root: String(await bus.managerProperty('ControlGroup')) || '/',
+    prepare: async () => {
+      const files = [...Object.entries(SLICES), [POD_DROP_IN, `[Unit]\n${OUTLASTS_SHUTDOWN}\n`] as const]
+      const isChanged = (await Promise.all(files.map(write))).includes(true)
+      if (isChanged && (await listLoaded(bus, names)).length > 0) await reload(bus)
+      for (const name of names) await bus.manager('StartUnit', 'ss', [name, 'replace'])
+    },
+    setBudget: async ({ memoryBytes, tasks }) => {
+      const properties = [
+        ['MemoryMax', new Variant('t', BigInt(Math.floor(memoryBytes)))],
+        ['TasksMax', new Variant('t', BigInt(tasks))],
+      ]
+      await bus.manager('SetUnitProperties', 'sba(sv)', [WORKLOAD_SLICE, RUNTIME, properties])
+    },
+  }
+}
