@@ -54,7 +54,7 @@ test('a resize waits for the capacity that a unit holds', async () => {
 
 test("with Docker's systemd driver, the pod's slice keeps its limits through a reload, and is removed with the pod", async () => {
   await runPod('shared', { resources: { limits: { memory: '48Mi', cpu: '255m' } } })
-  const slice = 'system.slice/system-flotilla_pod_*.slice'
+  const slice = 'flotilla.slice/flotilla-pods.slice/flotilla-pods-flotilla_pod_*.slice'
   const files = [
     `${slice}/memory.max`,
     `${slice}/cpu.max`,

@@ -32,7 +32,10 @@ export async function activeSince(pid: number, units: readonly string[]): Promis
 }
 
 /** Directories that hold a cgroup for each running service, for every cgroup layout. */
-const RUNNING = ['/sys/fs/cgroup/system.slice', '/sys/fs/cgroup/systemd/system.slice']
+const RUNNING = ['/sys/fs/cgroup', '/sys/fs/cgroup/systemd'].flatMap((tree) => [
+  `${tree}/system.slice`,
+  `${tree}/flotilla.slice/flotilla-units.slice`,
+])
 const FILES = ['/var/lib/flotilla/agent/units', '/run/systemd/system']
 
 export interface Gone {
