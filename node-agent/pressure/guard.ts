@@ -64,6 +64,7 @@ const MIN_GROWTH_BYTES = 8 * MIB
 const MIN_BACKGROUND_BYTES = 16 * MIB
 /** The time that a killed or evicted workload gets to release its memory, before another is chosen. */
 const RELEASE_MS = { Kill: 1_000, Evict: 5_000 } as const
+const IDLE_SHORTAGE_MS = 500
 /** systemd's default limit is 15%, so no workload can be at its limit while the machine uses fewer tasks. */
 const BUSY_TASK_SHARE = 0.1
 const AT_LIMIT_SHARE = 0.95
@@ -120,7 +121,7 @@ class Guard {
     const supply = readMemory(this.#cgroups)
     const memory = { ...supply, threshold: this.#threshold(supply.capacity) }
     const tasks = readTasks(this.#cgroups)
-    this.intervalMs = Math.min(MAX_CHECK_MS, (memory.available - memory.threshold) / FAST_LEAK_BYTES_PER_MS)
+    this.intervalMs = Math.min(MAX_CHECK_MS, (memory.available - 2 * memory.threshold) / FAST_LEAK_BYTES_PER_MS)
     for (const kill of this.#readKernelKills()) this.#reportKernelKill(kill)
     if (nowMs - this.#reviewedAtMs >= MAX_CHECK_MS) this.#review(tasks, nowMs)
     if (isMemoryLow(memory)) this.#checkMemory({ ...memory, stallShare: this.#measureStalls(nowMs) }, nowMs)
@@ -174,14 +175,18 @@ class Guard {
   }
 
   #relieveMemory(shortage: MemoryShortage, { available, capacity, threshold }: MemoryState): void {
-    this.#waitsUntilMs = performance.now() + RELEASE_MS.Kill
     if (this.#killBackgroundWork()) return
     const consumers = this.#measureMemory().map((each) => {
-      const before = this.#baseline?.used.get(keyOfSubject(each.subject)) ?? 0
+      // Growth shows from the second check on. A workload that has started since then has grown from nothing.
+      const before = this.#baseline ? (this.#baseline.used.get(keyOfSubject(each.subject)) ?? 0) : each.used
       return { ...each, requested: each.requestedBytes, isGrowing: each.used - before >= MIN_GROWTH_BYTES }
     })
     const verdict = chooseForMemory(consumers, shortage, capacity)
-    if (verdict === undefined) return
+    // While nothing can be stopped, measuring every workload at each check would only add load.
+    if (verdict === undefined) {
+      if (this.#baseline) this.#waitsUntilMs = performance.now() + IDLE_SHORTAGE_MS
+      return
+    }
     const { subject, largest, used, isEvictable } = verdict.consumer
     // Without root, the agent can stop a container only through Docker.
     const evicts = verdict.action === 'Evict' || (isEvictable && process.getuid?.() !== 0)
@@ -199,6 +204,7 @@ class Guard {
     if (residentBytes < MIN_BACKGROUND_BYTES || this.#cgroups.listProcesses(background).length === 0) return false
     this.#options.log.warn({ residentBytes }, 'memory is short, killing the background work')
     killCgroup(this.#cgroups, background)
+    this.#waitsUntilMs = performance.now() + RELEASE_MS.Kill
     return true
   }
 
@@ -211,6 +217,7 @@ class Guard {
 
   #kill(subject: Subject, { container, group: victim }: Member, usage: Pick<Offense, 'resource' | 'used'>): void {
     killCgroup(this.#cgroups, victim)
+    this.#waitsUntilMs = performance.now() + RELEASE_MS.Kill
     this.#noteKill(subject, { ...usage, container, action: 'Killed' })
   }
 

@@ -21,8 +21,8 @@ export interface MemoryState extends Supply {
   readonly stallShare: number
 }
 
-/** `Exhausted` is below the threshold. `Thrashing` is close to it, and the machine already waits for evicted pages. */
-export type MemoryShortage = 'Exhausted' | 'Thrashing'
+/** `Exhausted` is below the threshold. `Imminent` is close to it, with stalls, or with the budget nearly used up. */
+export type MemoryShortage = 'Exhausted' | 'Imminent'
 
 export interface Verdict<T> {
   readonly consumer: T
@@ -37,8 +37,8 @@ const THRASHING_STALL_SHARE = 0.4
 const OFFENDER_SHARE = 0.2
 /** Killing a workload that exceeds its request by less would not relieve the machine. */
 const NEGLIGIBLE_SHARE = 0.05
-/** What the budget leaves for the host's page cache. It is less than the default threshold, so the agent acts first. */
-const MEMORY_MARGIN = 64 * MIB
+/** What the budget leaves for the host's page cache. With half as much, the agent itself stalls on its evicted code. */
+const MEMORY_MARGIN = 128 * MIB
 /** The page cache that the workloads keep, however much memory the host's own processes take. */
 const MIN_CACHE = 32 * MIB
 const TASK_MARGIN_SHARE = 0.05
@@ -54,13 +54,14 @@ export function isMemoryLow({ available, threshold }: Pick<MemoryState, 'availab
 export function findMemoryShortage(state: MemoryState): MemoryShortage | undefined {
   const { available, threshold, freeSwap, stallShare } = state
   if (available + freeSwap < threshold) return 'Exhausted'
-  return isMemoryLow(state) && stallShare >= THRASHING_STALL_SHARE ? 'Thrashing' : undefined
+  const isBudgetUsed = available + freeSwap < MEMORY_MARGIN + MIN_CACHE
+  return isMemoryLow(state) && (isBudgetUsed || stallShare >= THRASHING_STALL_SHARE) ? 'Imminent' : undefined
 }
 
 /**
  * An offender is killed, so that its leak does not travel. Without one, the machine is merely overfull, and a pod is
- * evicted in the kubelet's order. Stalls alone stop only a workload that still grows: a large database may wait for its
- * pages for good.
+ * evicted in the kubelet's order. An imminent shortage stops only a workload that still grows: a large database
+ * may stay that close to the threshold for good.
  */
 export function chooseForMemory<T extends Consumer>(
   consumers: readonly T[],

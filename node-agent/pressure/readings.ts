@@ -14,6 +14,8 @@ export interface HeldMemory {
 }
 
 const ROOT: Group = () => '/'
+/** Version 1 does not say which kernel memory is reclaimable. More than this is mostly a cache of inodes. */
+const MAX_HELD_KERNEL_BYTES = 32 * 2 ** 20
 
 /** A machine that is itself a container is also bound by the limit of its root cgroup. */
 export function readMemory(cgroups: Cgroups): Supply & { readonly freeSwap: number } {
@@ -38,9 +40,9 @@ export function readHeldMemory(cgroups: Cgroups, group: Group): HeldMemory {
     const swapBytes = parseCounter(cgroups.read(group, 'unified', 'memory.swap.current')) ?? 0
     return { residentBytes: Math.max(0, usage - sum('active_file', 'inactive_file', 'slab_reclaimable')), swapBytes }
   }
-  // Version 1 does not say which kernel memory is reclaimable. Most of it caches directory entries and inodes.
   const kernelBytes = parseCounter(cgroups.read(group, 'memory', 'memory.kmem.usage_in_bytes')) ?? 0
-  const residentBytes = Math.max(0, usageV1 - kernelBytes - sum('total_active_file', 'total_inactive_file'))
+  const cacheBytes = sum('total_active_file', 'total_inactive_file') + Math.max(0, kernelBytes - MAX_HELD_KERNEL_BYTES)
+  const residentBytes = Math.max(0, usageV1 - cacheBytes)
   return { residentBytes, swapBytes: sum('total_swap') }
 }
 

@@ -36,8 +36,8 @@ const CHOICES: readonly [string, ReturnType<typeof pod>[], MemoryShortage, strin
   ['a priority protects no leak', [pod('leak', 1_300, { priority: 9 }), pod('shop', 50)], 'Exhausted', 'Kill leak'],
   ['an overfull machine evicts', [pod('a', 300, { priority: 9 }), pod('b', 200)], 'Exhausted', 'Evict b'],
   ['a small Unit is not blamed for the host', [unit('web', 40)], 'Exhausted', undefined],
-  ['stalls spare a steady database', [pod('db', 1_400, { isGrowing: false })], 'Thrashing', undefined],
-  ['stalls stop a growing one', [pod('leak', 1_400)], 'Thrashing', 'Kill leak'],
+  ['stalls spare a steady database', [pod('db', 1_400, { isGrowing: false })], 'Imminent', undefined],
+  ['stalls stop a growing one', [pod('leak', 1_400)], 'Imminent', 'Kill leak'],
 ]
 for (const [name, consumers, shortage, expected] of CHOICES)
   test(name, () => {
@@ -47,17 +47,24 @@ for (const [name, consumers, shortage, expected] of CHOICES)
 
 test('stalls count only near the threshold, and free swap postpones the shortage', () => {
   const find = (available: number, stallShare: number, freeSwap = 0) =>
-    findMemoryShortage({ available, stallShare, freeSwap, capacity: CAPACITY, threshold: 100 })
+    findMemoryShortage({
+      available: available * MIB,
+      stallShare,
+      freeSwap: freeSwap * MIB,
+      capacity: CAPACITY * MIB,
+      threshold: 100 * MIB,
+    })
   assert.equal(
-    [find(99, 0), find(150, 0.1), find(150, 0.5), find(900, 1)],
-    ['Exhausted', undefined, 'Thrashing', undefined],
+    [find(99, 0), find(190, 0.1), find(190, 0.5), find(900, 1)],
+    ['Exhausted', undefined, 'Imminent', undefined],
   )
-  assert.equal([find(50, 0, 1_000), find(50, 0.5, 1_000)], [undefined, 'Thrashing'])
+  assert.is(find(150, 0), 'Imminent', 'the budget is nearly used up')
+  assert.equal([find(50, 0, 1_000), find(50, 0.5, 1_000)], [undefined, 'Imminent'])
 })
 
 test('the budget does not change as a workload grows, and never falls below what the workloads hold', () => {
   assert.is(planMemoryBudget(1_500 * MIB, 0), planMemoryBudget(200 * MIB, 1_300 * MIB))
-  assert.ok(planMemoryBudget(1_500 * MIB, 0) > 1_400 * MIB, 'what the threshold allows fits')
+  assert.ok(planMemoryBudget(1_500 * MIB, 0) > 1_350 * MIB)
   assert.ok(planMemoryBudget(0, 500 * MIB) > 500 * MIB)
   assert.is(planTaskBudget({ available: 3_500, capacity: 4_000 }, 100), 3_400)
   assert.equal([planContainerTasks(4_000), planContainerTasks(200_000)], [3_000, 16_384])
