@@ -58,7 +58,7 @@ export function isOomKillRecord(record: string, id: string): boolean {
   return cgroup?.split('/').at(-1)?.includes(id) ?? false
 }
 
-export function* readKernelLog(): Iterable<string> {
+function* readKernelLog(): Iterable<string> {
   const buffer = Buffer.alloc(MAX_RECORD_BYTES)
   let fd: number | undefined
   try {

@@ -9,14 +9,11 @@ import { backoffMs } from '../../lib/async/backoff.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { BACKGROUND_SLICE, WORKLOAD_SLICE } from '../../lib/os/slices.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
-import { uidOf } from '../bound-objects.ts'
 import { pressureMessage } from '../pods/pressure/policy.ts'
 import { formatAmount, parseThresholds, resolveThreshold } from '../pods/pressure/thresholds.ts'
 import { type Cgroups, type Group, openCgroups } from '../stats/cgroups.ts'
-import { unitNameOf } from '../units/bound-units.ts'
 import type { Slices } from '../units/driver.ts'
 import { createBudgetKeeper } from './budget.ts'
-import { createKernelKillReader, type KernelKill } from './kernel-kills.ts'
 import { keyOfSubject, type Offenders, type Offense, type Subject } from './offenders.ts'
 import {
   areTasksShort,
@@ -27,7 +24,16 @@ import {
   type MemoryShortage,
   type MemoryState,
 } from './policy.ts'
-import { readCgroupTasks, readHeldMemory, readMemory, readMemoryStallMs, readTasks, type Supply } from './readings.ts'
+import {
+  readCgroupTasks,
+  readHeldMemory,
+  readMemory,
+  readMemoryLimit,
+  readMemoryStallMs,
+  readOomKillCount,
+  readTasks,
+  type Supply,
+} from './readings.ts'
 import {
   killCgroup,
   listPodWorkloads,
@@ -54,7 +60,10 @@ interface Measured extends Workload {
 
 const MIB = 2 ** 20
 /** The checks are as frequent as a leak of this speed requires. */
-const FAST_LEAK_BYTES_PER_MS = (500 * MIB) / 1_000
+const FAST_LEAK_BYTES_PER_MS = (2_000 * MIB) / 1_000
+/** A leak of that speed is seen at least once below this level, before the kernel kills it. */
+const SUSPECT_LEVEL = 500 * MIB
+const SUSPECT_MS = 30_000
 const MIN_CHECK_MS = 100
 const MAX_CHECK_MS = 10_000
 const MIN_BUDGET_CHECK_MS = 1_000
@@ -100,12 +109,14 @@ class Guard {
   readonly #options: GuardOptions
   readonly #cgroups: Cgroups
   readonly #threshold: (capacity: number) => number
-  readonly #readKernelKills = createKernelKillReader()
   /** How often each Unit has been killed in a row, and when last. */
   readonly #unitKills = new Map<string, { readonly count: number; readonly atMs: number }>()
   #stalls: { readonly atMs: number; readonly totalsMs: readonly number[]; readonly share: number } | undefined
   /** What each workload used when memory became low. */
   #baseline: { readonly atMs: number; readonly used: ReadonlyMap<string, number> } | undefined
+  /** The workload that ranked first while memory was falling fast, and the kernel's count of kills at that time. */
+  #suspect: { readonly workload: Measured; readonly oomKills: number; readonly atMs: number } | undefined
+  #lastAvailable = 0
   #waitsUntilMs = 0
   #reviewedAtMs = 0
 
@@ -122,7 +133,8 @@ class Guard {
     const memory = { ...supply, threshold: this.#threshold(supply.capacity) }
     const tasks = readTasks(this.#cgroups)
     this.intervalMs = Math.min(MAX_CHECK_MS, (memory.available - 2 * memory.threshold) / FAST_LEAK_BYTES_PER_MS)
-    for (const kill of this.#readKernelKills()) this.#reportKernelKill(kill)
+    this.#reportKernelKill(nowMs)
+    this.#noteSuspect(memory, nowMs)
     if (nowMs - this.#reviewedAtMs >= MAX_CHECK_MS) this.#review(tasks, nowMs)
     if (isMemoryLow(memory)) this.#checkMemory({ ...memory, stallShare: this.#measureStalls(nowMs) }, nowMs)
     else [this.#stalls, this.#baseline] = [undefined, undefined]
@@ -151,10 +163,12 @@ class Guard {
   }
 
   #measureMemory(): Measured[] {
-    return this.#measure((each) => {
-      const { residentBytes, swapBytes } = readHeldMemory(this.#cgroups, each)
-      return residentBytes + swapBytes
-    })
+    return this.#measure((each) => this.#readUsedMemory(each))
+  }
+
+  #readUsedMemory(of: Group): number {
+    const { residentBytes, swapBytes } = readHeldMemory(this.#cgroups, of)
+    return residentBytes + swapBytes
   }
 
   #measureStalls(nowMs: number): number {
@@ -217,6 +231,7 @@ class Guard {
 
   #kill(subject: Subject, { container, group: victim }: Member, usage: Pick<Offense, 'resource' | 'used'>): void {
     killCgroup(this.#cgroups, victim)
+    this.#suspect = undefined
     this.#waitsUntilMs = performance.now() + RELEASE_MS.Kill
     this.#noteKill(subject, { ...usage, container, action: 'Killed' })
   }
@@ -236,16 +251,28 @@ class Guard {
     offenders.hold(subject.unit, { message, isOver: () => performance.now() >= atMs + delayMs })
   }
 
-  /** A leak can be faster than the checks. */
-  #reportKernelKill({ cgroup, usedBytes }: KernelKill): void {
-    const { pods, listUnits } = this.#options
-    const offense = { resource: 'memory', used: formatAmount('memory.available', usedBytes), action: 'Killed' } as const
-    const names = cgroup.split('/')
-    const unit = listUnits().find((each) => names.includes(unitNameOf(each)))
-    if (unit) this.#noteKill({ unit }, offense)
-    for (const pod of pods()?.list() ?? [])
-      for (const [container, runs] of pods()?.observed().get(uidOf(pod))?.containers ?? [])
-        if (runs.some(({ id }) => cgroup.includes(id))) this.#noteKill({ pod }, { ...offense, container })
+  /** A fast leak can reach the budget between two checks. By then its cgroup is gone, so it is measured beforehand. */
+  #noteSuspect({ available, capacity }: Supply, nowMs: number): void {
+    const isFalling = this.#lastAvailable - available >= MIN_GROWTH_BYTES
+    this.#lastAvailable = available
+    if (!isFalling || available >= SUSPECT_LEVEL || nowMs < this.#waitsUntilMs) return
+    const oomKills = readOomKillCount()
+    const [workload] = this.#measureMemory()
+      .filter(({ largest }) => readMemoryLimit(this.#cgroups, largest.group) >= capacity)
+      .sort((a, b) => b.used - b.requestedBytes - (a.used - a.requestedBytes))
+    this.#suspect = workload && { workload, oomKills, atMs: nowMs }
+  }
+
+  /** The kernel log would name the victim, but a machine that is a container cannot read it. */
+  #reportKernelKill(nowMs: number): void {
+    if (this.#suspect && nowMs - this.#suspect.atMs > SUSPECT_MS) this.#suspect = undefined
+    if (this.#suspect === undefined || readOomKillCount() === this.#suspect.oomKills) return
+    const { subject, members, largest, used } = this.#suspect.workload
+    const remaining = members.reduce((sum, member) => sum + this.#readUsedMemory(member.group), 0)
+    if (remaining > used / 2) return
+    this.#suspect = undefined
+    const usage = { resource: 'memory', used: formatAmount('memory.available', used) } as const
+    this.#noteKill(subject, { ...usage, container: largest.container, action: 'Killed' })
   }
 
   /** Forgets what is outdated, and names the workloads that have reached their limit of tasks. */

@@ -22,12 +22,20 @@ export function readMemory(cgroups: Cgroups): Supply & { readonly freeSwap: numb
   const meminfo = readTextOrEmpty('/proc/meminfo')
   const bytes = (name: string) => Number(new RegExp(`^${name}: +(\\d+) kB$`, 'm').exec(meminfo)?.[1] ?? 0) * 1_024
   const host = { available: bytes('MemAvailable'), capacity: bytes('MemTotal'), freeSwap: bytes('SwapFree') }
-  const limit = parseCounter(
-    cgroups.read(ROOT, 'unified', 'memory.max') || cgroups.read(ROOT, 'memory', 'memory.limit_in_bytes'),
-  )
-  if (limit === undefined || limit >= host.capacity) return host
+  const limit = readMemoryLimit(cgroups, ROOT)
+  if (limit >= host.capacity) return host
   const left = Math.max(0, limit - readHeldMemory(cgroups, ROOT).residentBytes)
   return { ...host, available: Math.min(host.available, left), capacity: limit }
+}
+
+export function readMemoryLimit(cgroups: Cgroups, group: Group): number {
+  const text = cgroups.read(group, 'unified', 'memory.max') || cgroups.read(group, 'memory', 'memory.limit_in_bytes')
+  return parseCounter(text) ?? Number.POSITIVE_INFINITY
+}
+
+/** How many processes the kernel's OOM killer has killed since the boot. */
+export function readOomKillCount(): number {
+  return fieldOf(readTextOrEmpty('/proc/vmstat'), 'oom_kill') ?? 0
 }
 
 /** Zero for a cgroup that does not exist. */

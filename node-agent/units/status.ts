@@ -72,7 +72,7 @@ export function buildUnitReport(
   const record = state.records.get(unit.uid)
   const refused = state.refusals.get(unit.uid)
   const refusal = refused?.preventsRunning ? refused.text : undefined
-  const isWaiting = unit.missing !== undefined && !unit.missing.isPending
+  const isWaiting = unit.hold !== undefined || (unit.missing !== undefined && !unit.missing.isPending)
   const isDecided =
     unit.unsupported !== undefined || conflictingUnit !== undefined || refusal !== undefined || isWaiting
   if (!isDecided && isStartPending(unit, state)) return undefined
@@ -109,7 +109,8 @@ export function report(facts: UnitReportInput): UnitReport {
     isRetry: facts.observed?.isRetry,
     generation: facts.unit.generation,
     needsExplanation:
-      active.reason === 'Failed' || (active.reason === 'Refused' && facts.conflictingUnit === undefined),
+      (active.reason === 'Failed' && facts.unit.hold === undefined) ||
+      (active.reason === 'Refused' && facts.conflictingUnit === undefined),
     isGuess: active.status === 'False' && facts.observed?.rest?.isGuess === true,
   }
 }

@@ -1,7 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { parseKills } from '../../../node-agent/pressure/kernel-kills.ts'
 import { createOffenders } from '../../../node-agent/pressure/offenders.ts'
 import {
   chooseForMemory,
@@ -73,16 +72,6 @@ test('the budget does not change as a workload grows, and never falls below what
 test('tasks are taken from the workload with the most, if it has a share worth taking', () => {
   assert.is(chooseForTasks([{ used: 300 }, { used: 900 }], 4_000)?.used, 900)
   assert.is(chooseForTasks([{ used: 30 }], 4_000), undefined)
-})
-
-test("the kernel's kills count if the machine or the budget ran out, but not for a workload's own limit", () => {
-  const cgroup = '/flotilla.slice/flotilla-units.slice/leak.service'
-  const log = (scope: string) => [
-    `6,1,2,-;oom-kill:constraint=X,nodemask=(null),cpuset=/,mems_allowed=0,${scope},task_memcg=${cgroup},task=tail,pid=7,uid=0`,
-    '3,2,3,-;Memory cgroup out of memory: Killed process 7 (tail) total-vm:9000kB, anon-rss:2048kB, file-rss:4kB',
-  ]
-  const records = ['global_oom', `oom_memcg=${cgroup}`, 'oom_memcg=/flotilla.slice'].flatMap(log)
-  assert.equal(parseKills(records), Array(2).fill({ cgroup, usedBytes: 2 * MIB }))
 })
 
 const unitOf = (name: string, spec: object, generation = 1) =>
