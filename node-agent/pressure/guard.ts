@@ -73,6 +73,8 @@ const MIN_GROWTH_BYTES = 8 * MIB
 const MIN_BACKGROUND_BYTES = 16 * MIB
 /** The time that a killed or evicted workload gets to release its memory, before another is chosen. */
 const RELEASE_MS = { Kill: 1_000, Evict: 5_000 } as const
+/** An overfull machine stays so, whereas the memory of a process that is exiting belongs to no workload for a moment. */
+const EVICTION_DELAY_MS = 3_000
 const IDLE_SHORTAGE_MS = 500
 /** systemd's default limit is 15%, so no workload can be at its limit while the machine uses fewer tasks. */
 const BUSY_TASK_SHARE = 0.1
@@ -117,6 +119,9 @@ class Guard {
   /** The workload that ranked first while memory was falling fast, and the kernel's count of kills at that time. */
   #suspect: { readonly workload: Measured; readonly oomKills: number; readonly atMs: number } | undefined
   #lastAvailable = 0
+  /** The kernel's count of kills since memory has been below `SUSPECT_LEVEL`, as last seen. */
+  #oomKills: number | undefined
+  #shortSinceMs: number | undefined
   #waitsUntilMs = 0
   #reviewedAtMs = 0
 
@@ -135,9 +140,10 @@ class Guard {
     this.intervalMs = Math.min(MAX_CHECK_MS, (memory.available - 2 * memory.threshold) / FAST_LEAK_BYTES_PER_MS)
     this.#reportKernelKill(nowMs)
     this.#noteSuspect(memory, nowMs)
+    this.#oomKills = memory.available < SUSPECT_LEVEL ? (this.#oomKills ?? readOomKillCount()) : undefined
     if (nowMs - this.#reviewedAtMs >= MAX_CHECK_MS) this.#review(tasks, nowMs)
     if (isMemoryLow(memory)) this.#checkMemory({ ...memory, stallShare: this.#measureStalls(nowMs) }, nowMs)
-    else [this.#stalls, this.#baseline] = [undefined, undefined]
+    else [this.#stalls, this.#baseline, this.#shortSinceMs] = [undefined, undefined, undefined]
     if (areTasksShort(tasks) && nowMs >= this.#waitsUntilMs) this.#relieveTasks(tasks)
   }
 
@@ -181,14 +187,16 @@ class Guard {
   }
 
   #checkMemory(memory: MemoryState, nowMs: number): void {
-    const shortage = nowMs < this.#waitsUntilMs ? undefined : findMemoryShortage(memory)
-    if (shortage) this.#relieveMemory(shortage, memory)
+    const shortage = findMemoryShortage(memory)
+    this.#shortSinceMs = shortage ? (this.#shortSinceMs ?? nowMs) : undefined
+    if (shortage && nowMs >= this.#waitsUntilMs) this.#relieveMemory(shortage, memory)
     if (this.#baseline && nowMs - this.#baseline.atMs < GROWTH_WINDOW_MS) return
     const used = new Map(this.#measureMemory().map((each) => [keyOfSubject(each.subject), each.used]))
     this.#baseline = { atMs: nowMs, used }
   }
 
-  #relieveMemory(shortage: MemoryShortage, { available, capacity, threshold }: MemoryState): void {
+  #relieveMemory(shortage: MemoryShortage, memory: MemoryState): void {
+    const { available, capacity, threshold } = memory
     if (this.#killBackgroundWork()) return
     const consumers = this.#measureMemory().map((each) => {
       // Growth shows from the second check on. A workload that has started since then has grown from nothing.
@@ -201,6 +209,8 @@ class Guard {
       if (this.#baseline) this.#waitsUntilMs = performance.now() + IDLE_SHORTAGE_MS
       return
     }
+    if (this.#isRecovering(memory)) return
+    if (verdict.action === 'Evict' && performance.now() - (this.#shortSinceMs ?? 0) < EVICTION_DELAY_MS) return
     const { subject, largest, used, isEvictable } = verdict.consumer
     // Without root, the agent can stop a container only through Docker.
     const evicts = verdict.action === 'Evict' || (isEvictable && process.getuid?.() !== 0)
@@ -209,6 +219,15 @@ class Guard {
       this.#options.pods()?.evict({ pod: subject.pod, message, isPressureVictim: true })
       this.#waitsUntilMs = performance.now() + RELEASE_MS.Evict
     } else this.#kill(subject, largest, { resource: 'memory', used: formatAmount('memory.available', used) })
+  }
+
+  /** The kernel may have killed the offender since `memory` was read. The workload that ranks first is then innocent. */
+  #isRecovering(memory: MemoryState): boolean {
+    const oomKills = readOomKillCount()
+    const hasKernelKilled = oomKills !== (this.#oomKills ?? oomKills)
+    this.#oomKills = oomKills
+    if (hasKernelKilled) this.#waitsUntilMs = performance.now() + RELEASE_MS.Kill
+    return hasKernelKilled || findMemoryShortage({ ...memory, ...readMemory(this.#cgroups) }) === undefined
   }
 
   /** Flotilla's own work yields first. It reports its failure itself, and is retried. */
