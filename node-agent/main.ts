@@ -45,6 +45,7 @@ import { openPodIdentities, type PodIdentities } from './pods/identities.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer } from './pods/observed-pod.ts'
 import { openPressureMonitor } from './pods/pressure/monitor.ts'
+import { DiskGuard, type DiskGuardOptions } from './pressure/disk/guard.ts'
 import { guardRunnable } from './pressure/guard.ts'
 import { createOffenders, type Offenders } from './pressure/offenders.ts'
 import { restoreTestsRunnable } from './restore-tests/index.ts'
@@ -117,7 +118,8 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const policies = createPolicies({ ...machineOptions, network, events })
   const transfers = createVolumeReceiver({ ...machineOptions, uploads, stateCopies, loadedImages })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
-  const podHistory = { identities, logArchive, onVolumeSize: usage.sizes.setVolume }
+  const diskWriters = createDiskGuard(options, manager, { pressure, offenders, listCopies: records.list })
+  const podHistory = { identities, logArchive, diskWriters, onVolumeSize: usage.sizes.setVolume }
   const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, ...podHistory, copies, offenders })
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
@@ -133,6 +135,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     createDiskMonitor(options, manager, register, { dockerDirectories, listCopies: records.list }),
     ...createAuxiliaryRunnables(options, manager, register),
     createGuard(options, manager, offenders),
+    diskWriters,
     backupsRunnable({ ...options, copies }),
     ...(await openCompatUnits(options, network)),
     events,
@@ -320,6 +323,15 @@ function createGuard(
 ): Runnable {
   const workloads = { pods: () => manager.podControl, listUnits: () => manager.listUnits?.() ?? [] }
   return guardRunnable({ ...workloads, slices: driver.slices, evictionHard, offenders, log })
+}
+
+function createDiskGuard(
+  { name: machineName, dataDir, driver, log }: AgentOptions,
+  manager: SubsystemState,
+  others: Pick<DiskGuardOptions, 'pressure' | 'offenders' | 'listCopies'>,
+): DiskGuard {
+  const workloads = { pods: () => manager.podControl, listUnits: () => manager.listUnits?.() ?? [] }
+  return new DiskGuard({ ...workloads, ...others, machineName, dataDir, slices: driver.slices, log })
 }
 
 function createDiskMonitor(

@@ -14,6 +14,7 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { SCHEDULED, type ScheduledReason } from '../../crds/unit/unit-conditions.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
 import { reportsNoMachines } from '../../lib/diagnosis/message-compat.ts'
+import { mayFollowClaims } from '../../lib/workloads/disk-pressure.ts'
 import { isActive, schedulingRefusal } from '../../lib/workloads/pod-state.ts'
 import { bindingOf, isUnclaimed } from '../persistent-volumes/matching.ts'
 import { buildPodConstraints } from './pod-placement.ts'
@@ -144,9 +145,12 @@ function asScheduled({ message = '', lastTransitionTime }: PodCondition): Condit
 function placementOf(pod: Readonly<Pod>, name: string, claims?: readonly ClaimConstraint[]): Placement {
   const { tolerations } = pod.spec
   const machineOf = pod.metadata.annotations?.[MACHINE_OF]?.split(/[\s,]+/).filter(Boolean)
+  const constraints = buildPodConstraints(pod, name)
+  const isPinned = mayFollowClaims(pod) && claims?.some(({ volume }) => volume?.anyOf !== undefined)
+  const toleratedPressures = [...(constraints.toleratedPressures ?? []), 'DiskPressure']
   return {
     ...(tolerations && { tolerations: tolerations as Tolerations }),
     ...(machineOf && { machineOf }),
-    pod: { ...buildPodConstraints(pod, name), ...(claims && { claims }) },
+    pod: { ...constraints, ...(claims && { claims }), ...(isPinned && { toleratedPressures }) },
   } as Placement
 }

@@ -11,14 +11,15 @@ const parsedDirectories = new WeakMap<Readonly<Unit>, readonly string[]>()
 
 /** The unit's StateDirectory= paths, relative to `STATE_ROOT`. A replicated or Global unit has none; its instances do. */
 export function stateDirectories(unit: Readonly<Unit>): string[] {
-  const names = parsedDirectories.get(unit) ?? parseStateDirectories(unit)
+  const names = parsedDirectories.get(unit) ?? serviceDirectories(unit, 'StateDirectory')
   parsedDirectories.set(unit, names)
   return [...names]
 }
 
-function parseStateDirectories(unit: Readonly<Unit>): string[] {
+/** The relative paths of a setting such as StateDirectory= or LogsDirectory=. */
+export function serviceDirectories(unit: Readonly<Unit>, setting: string): string[] {
   const { content, dropIns = [], unitName = unit.metadata.name } = unit.spec
-  if (![{ content }, ...dropIns].some((file) => file.content.includes('StateDirectory')) || isParent(unit)) return []
+  if (![{ content }, ...dropIns].some((file) => file.content.includes(setting)) || isParent(unit)) return []
   const { prefix, instance = '' } = parseUnitName(unitName)
   const j = prefix.slice(prefix.lastIndexOf('-') + 1)
   const N = unitName.slice(0, unitName.lastIndexOf('.'))
@@ -34,7 +35,7 @@ function parseStateDirectories(unit: Readonly<Unit>): string[] {
   }
   try {
     const words = parseUnit({ content, dropIns })
-      .all('Service', 'StateDirectory')
+      .all('Service', setting)
       .flatMap((line) => line.match(/"[^"]*"|'[^']*'|\S+/g) ?? [])
     // A suffix after a colon names a symbolic link to the directory.
     const paths = words.map((word) => word.replace(/["']/g, '').split(':')[0] ?? '')

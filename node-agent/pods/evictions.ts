@@ -1,15 +1,18 @@
-/** Evicts pods that exceed their storage limits, and relieves a machine that is short of disk. */
+/** Evicts pods that exceed their storage limits, and frees ephemeral storage on a machine that is short of disk. */
+import { stat } from 'node:fs/promises'
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import { toleratesPressure } from '../../crds/machine/machine-pressure.ts'
+import { type Pressure, toleratesPressure } from '../../crds/machine/machine-pressure.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { runLoop } from '../../lib/controller/loop.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { mayFollowClaims } from '../../lib/workloads/disk-pressure.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { LoadedImages } from '../images/index.ts'
 import type { LogArchive } from '../logs/archive.ts'
+import type { DiskWriters } from '../pressure/disk/holds.ts'
 import { findDockerDirectories } from './docker-directories.ts'
 import type { Engine } from './engine.ts'
 import { faultDelay } from './fault-delay.ts'
@@ -19,15 +22,16 @@ import { emptyObservedPod, hasExited, isRunning, type ObservedPod } from './obse
 import { MONITOR_INTERVAL_MS, type PressureMonitor } from './pressure/monitor.ts'
 import {
   type Candidate,
+  chooseDiskVictim,
   exceededLimit,
   hasStorageLimit,
+  isBoundByData,
   isCritical,
   pressureMessage,
-  rankForEviction,
   totalBytes,
 } from './pressure/policy.ts'
 import { type Shortage, SIGNALS } from './pressure/thresholds.ts'
-import { containerUsage, emptyDirUsage } from './pressure/usage.ts'
+import { containerUsage, directoryInodes, emptyDirUsage, listEphemeralDirectories } from './pressure/usage.ts'
 import { ContainerError } from './start-failure.ts'
 
 export interface Eviction {
@@ -41,6 +45,7 @@ interface EvictionOptions {
   readonly engine: Engine
   readonly dataDir: string
   readonly pressure?: PressureMonitor
+  readonly diskWriters?: Pick<DiskWriters, 'hasHolds'>
   readonly images: Pick<ImageCleaner, 'clean'>
   readonly files?: Pick<FileKeeper, 'reclaim'>
   readonly logArchive?: Pick<LogArchive, 'prune'>
@@ -78,8 +83,9 @@ const VICTIM_WAIT_MS = 120_000
  */
 export function createPressureAdmission(pressure: PressureMonitor | undefined): (pod: Readonly<Pod>) => void {
   return (pod) => {
-    const blocking = () =>
-      (isCritical(pod) ? [] : (pressure?.active() ?? [])).filter((one) => !toleratesPressure(pod, one))
+    const isExempt = (type: Pressure): boolean =>
+      isCritical(pod) || toleratesPressure(pod, type) || (type === 'DiskPressure' && mayFollowClaims(pod))
+    const blocking = () => (pressure?.active() ?? []).filter((type) => !isExempt(type))
     if (blocking().length === 0) return
     const message = `the machine has the condition ${blocking().join(' and ')}; the pod starts when it ends`
     throw new ContainerError('CreatePodSandboxError', message, () => blocking().length === 0)
@@ -199,29 +205,49 @@ async function relievePressure(
     })
     shortage = await measure()
   }
-  if (shortage === undefined) return
+  // While the writer is stopped, the disk fills no further, and the other pods are not the cause.
+  if (shortage === undefined || options.diskWriters?.hasHolds()) return
   const candidates: Candidate[] = []
-  for (const pod of evictablePods(state, options)) {
-    const observed = observedOf(uidOf(pod), options)
-    candidates.push({ pod, usedBytes: await diskBytes(pod, observed, options) })
-  }
-  const [victim] = rankForEviction(candidates, shortage)
+  for (const pod of evictablePods(state, options))
+    if (!isBoundByData(pod)) candidates.push({ pod, usedBytes: await measureFreed(pod, shortage, pressure, options) })
+  const victim = chooseDiskVictim(candidates, shortage)
   if (victim === undefined) return
   state.victim = { uid: uidOf(victim.pod), awaitedUntilMs: performance.now() + scaledTimeout(VICTIM_WAIT_MS) }
   state.evicted.add(state.victim.uid)
   evict({ pod: victim.pod, message: pressureMessage(shortage), isPressureVictim: true })
 }
 
-/** A pod that is too large to measure counts as the largest. */
-async function diskBytes(pod: Readonly<Pod>, observed: ObservedPod, options: EvictionOptions): Promise<number> {
+/** What the pod's eviction frees on the disk that is short. A pod that is too large to measure counts as the largest. */
+async function measureFreed(
+  pod: Readonly<Pod>,
+  { signal }: Shortage,
+  pressure: PressureMonitor,
+  options: EvictionOptions,
+): Promise<number> {
+  const { dataDir } = options
+  const observed = observedOf(uidOf(pod), options)
+  const { data, images } = pressure.dockerDirectories()
   try {
-    const containers = await containerUsage(observed, options)
-    return totalBytes({ containers, emptyDirs: await emptyDirUsage(pod, pod.spec.volumes ?? [], options) })
+    const shortDevices = await Promise.all((signal.startsWith('nodefs') ? [dataDir] : [data, images]).map(findDevice))
+    const isShort = async (path: string): Promise<boolean> => shortDevices.includes(await findDevice(path))
+    if (SIGNALS[signal].resource === 'inodes') {
+      let inodes = 0
+      for (const path of listEphemeralDirectories(pod, observed, dataDir))
+        if (await isShort(path)) inodes += await directoryInodes(path, options.signal)
+      return inodes
+    }
+    const containers = (await isShort(images)) ? await containerUsage(observed, options) : new Map<string, number>()
+    const volumes = (await isShort(dataDir)) ? (pod.spec.volumes ?? []) : []
+    return totalBytes({ containers, emptyDirs: await emptyDirUsage(pod, volumes, options) })
   } catch (error) {
     options.signal.throwIfAborted()
     options.log.warn({ err: error, pod: pod.metadata.name }, 'storage usage not measured')
     return error instanceof DeadlineError ? Number.MAX_SAFE_INTEGER : 0
   }
+}
+
+async function findDevice(path: string): Promise<number | undefined> {
+  return (await stat(path).catch(() => undefined))?.dev
 }
 
 /** Removes what no running pod needs: exited containers, the volumes of finished pods, and unused images and files. */

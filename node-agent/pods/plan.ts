@@ -57,6 +57,8 @@ export interface PodView extends ResizeView {
   readonly evictionMessage?: string | undefined
   /** The eviction is due to machine pressure, not to the pod's own limit, so the grace period is cut short. */
   readonly isPressureVictim?: boolean | undefined
+  /** Why the machine keeps the pod's containers stopped for now, to protect a disk. */
+  readonly hold?: string | undefined
   /** A shutdown of the machine stopped the pod, and its restart policy does not let it run again. */
   readonly isShutdownVictim?: boolean
   /** See `FileKeeper.unmountedData`. */
@@ -107,6 +109,7 @@ export function planPod(view: PodView): Plan {
   if (pod.metadata.deletionTimestamp) return { steps: planTermination(view, true) }
   if (isTerminating(view)) return { steps: planTermination(view, false) }
   const deadline = deadlineOf(pod)
+  if (view.hold !== undefined) return withRequeue(planTermination(view, false), [deadline])
   const plans = [planRunning(view), ...planEphemeral(view), ...planResizes(view)]
   const steps = [...plans.flatMap((plan) => plan.steps), ...planCleanup(observed)]
   return withRequeue(steps, [...plans.map(({ requeueAtMs }) => requeueAtMs), deadline])

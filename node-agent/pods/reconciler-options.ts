@@ -10,6 +10,7 @@ import type { LoadedImages } from '../images/index.ts'
 import type { LogArchive } from '../logs/archive.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../network-policy/index.ts'
+import type { DiskWriters } from '../pressure/disk/holds.ts'
 import type { Offenders } from '../pressure/offenders.ts'
 import type { PodControl } from '../pressure/workloads.ts'
 import type { MachineServices } from '../services/index.ts'
@@ -44,6 +45,7 @@ export interface ReconcilerOptions {
   readonly policies?: Pick<Policies, 'enforce' | 'mayExist'>
   /** Without it, pods are evicted only for exceeding their own limits. */
   readonly pressure?: PressureMonitor
+  readonly diskWriters?: DiskWriters
   readonly offenders?: Offenders
   /** Whether the machine has the slices of lib/os/slices.ts. */
   readonly isConfined?: boolean

@@ -9,7 +9,7 @@ import type { PodContents } from './contents.ts'
 import { LABEL } from './engine.ts'
 import type { Eviction } from './evictions.ts'
 import { hostPortRejection } from './host-ports.ts'
-import { emptyObservedPod, latestRuns, type ObservedPod, observedPods } from './observed-pod.ts'
+import { emptyObservedPod, hasStarted, latestRuns, type ObservedPod, observedPods } from './observed-pod.ts'
 import { type PodView, planOrphan, planPod } from './plan.ts'
 import { podLimitRejection, podsOverLimit } from './pod-limit.ts'
 import type { Probes } from './probes/index.ts'
@@ -119,6 +119,11 @@ function isUndecided(pod: Readonly<Pod>, observed: ObservedPod): boolean {
   return isWaiting || hasSurvivors(observed)
 }
 
+/** Whether stopping the pod's containers would decide nothing about its result. */
+function isResumable(pod: Readonly<Pod>, { containers }: ObservedPod): boolean {
+  return findRetryLimit(pod) === undefined || ![...containers.values()].flat().some(hasStarted)
+}
+
 function describeFaults(observed: ObservedPod): string[] {
   const broken = latestRuns(observed).filter(({ fault, isRemoved }) => fault && !isRemoved)
   const faults = broken.map(
@@ -147,7 +152,7 @@ function syncPod(
   pod: Readonly<Pod>,
   observed: ObservedPod,
   memory: PodWorkerState,
-  { pods, writer, loop, address, network, policies, diskFailure }: ReconcilerOptions,
+  { pods, writer, loop, address, network, policies, diskFailure, diskWriters }: ReconcilerOptions,
   tools: Tools,
 ): number {
   const { startFailures, backoffsMs, resizeFailures, terminationMessages, evictionMessage, isPressureVictim } = memory
@@ -166,6 +171,7 @@ function syncPod(
     terminationMessages,
     evictionMessage,
     isPressureVictim,
+    hold: isResumable(pod, observed) ? diskWriters?.findHold(pod) : undefined,
     isShutdownVictim: tools.records.isShutdownVictim(uidOf(pod)),
     unmountedData: tools.files.unmountedData(uidOf(pod)),
     deletedAtMs,

@@ -54,15 +54,27 @@ function describe(subject: PartialObject, offender: Offender, machine: string): 
   const { container, resource, used, action, time } = offender
   const user = container === undefined ? 'it' : `its container ${container}`
   const amount = resource === 'memory' || resource === 'disk' ? `${used} of ${resource}` : `${used} ${resource}`
-  const message = `${user} used ${amount} on ${machine}, and ${OUTCOMES[action]}; ${advise(subject, offender)}`
+  const message = `${user} used ${amount} on ${machine}, and ${OUTCOMES[action]}; ${advise(subject, offender, machine)}`
   const summary = `was using up a machine's ${resource}`
   return { subject, summary, warning: { reason: REASONS[resource], message, machine, since: time } }
 }
 
-function advise(subject: PartialObject, offender: Offender): string {
+function advise(subject: PartialObject, offender: Offender, machine: string): string {
   if (offender.resource === 'memory') return adviseOnMemory(subject, offender)
   if (offender.resource === 'tasks') return adviseOnTasks(subject)
-  return 'delete data, or enlarge the disk'
+  return adviseOnDisk(subject, offender, machine)
+}
+
+/** A pod that fills its own ephemeral storage is killed, which frees the space. Other writers are stopped. */
+function adviseOnDisk({ kind, metadata }: PartialObject, { action }: Offender, machine: string): string {
+  const { name, namespace } = metadata
+  if (action === 'Stopped') {
+    const reference = [kind.toLowerCase(), namespace, name].filter(Boolean).join('/')
+    return `delete files with "flotilla exec ${machine} -- rm FILE"; for the directory and other ways, run: flotilla why ${reference}`
+  }
+  const isResizable = RESIZABLE_KINDS.includes(kind) && metadata.labels?.[SERVICE_LABEL] === undefined
+  if (!isResizable) return 'find out why it writes so much outside its volumes'
+  return `to set a limit, run: kubectl set resources ${kind.toLowerCase()}/${name} -n ${namespace} --limits ephemeral-storage=1Gi`
 }
 
 function adviseOnMemory({ kind, metadata }: PartialObject, { container }: Offender): string {

@@ -1,6 +1,6 @@
 /** Measures the machine's free memory and disk, and derives the MemoryPressure and DiskPressure conditions. */
 
-import { access, constants, statfs } from 'node:fs/promises'
+import { access, constants, stat, statfs } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { isWithin } from '../../../crds/backup/state-directories.ts'
 import { PRESSURES, type Pressure } from '../../../crds/machine/machine-pressure.ts'
@@ -15,8 +15,10 @@ import { openCgroups } from '../../stats/cgroups.ts'
 import type { DockerDirectories } from '../docker-directories.ts'
 import { volumesRoot } from '../volumes/presence.ts'
 import { requireResponsive } from '../volumes/responsive.ts'
+import { type Disk, type DiskLevel, listLevels } from './levels.ts'
 import { type FileSystem, findLowDisk } from './low-disk.ts'
 import { findShortages, formatAmount, parseThresholds, type Readings, type Shortage, SIGNALS } from './thresholds.ts'
+import { addPoint, findFillingDisk, type TrendPoint } from './trend.ts'
 
 interface MonitorOptions {
   readonly dataDir: string
@@ -33,6 +35,8 @@ export interface PressureMonitor extends Runnable {
   /** The conditions that are True. */
   active(): readonly Pressure[]
   conditions(): readonly NewCondition[]
+  /** Reads the watched disks now, and those of `paths`. */
+  readLevels(paths: readonly string[]): Promise<DiskLevel[]>
   diskWarning(): MachineWarning | undefined
   /** Calls `onChange` whenever a condition or the warning changes, until the returned function is called. */
   subscribe(onChange: () => void): () => void
@@ -77,9 +81,17 @@ export async function openPressureMonitor(options: MonitorOptions): Promise<Pres
     return shortages
   }
   let diskWarning: MachineWarning | undefined
+  let trend: readonly TrendPoint[] = []
+  const readDisks = (paths: readonly string[] = []): Promise<Disk[]> =>
+    readFileSystems(dataDir, docker, [...listDataPaths(listCopies(), dataDir), ...paths])
   const checkDisks = async (): Promise<void> => {
     const before = diskWarning
-    diskWarning = findLowDisk(await readFileSystems(dataDir, docker, listCopies()), thresholds, before !== undefined)
+    const disks = await readDisks()
+    const levels = listLevels(disks, thresholds)
+    trend = addPoint(trend, levels, clock.monotonicMs())
+    const wasFilling = before?.reason === 'DiskFillingUp'
+    const wasLow = before !== undefined && !wasFilling
+    diskWarning = findLowDisk(disks, thresholds, wasLow) ?? findFillingDisk(levels, trend, wasFilling)
     if (!isDeepStrictEqual(before, diskWarning)) for (const listener of listeners) listener()
   }
   await Promise.all([measure(), checkDisks()])
@@ -90,6 +102,7 @@ export async function openPressureMonitor(options: MonitorOptions): Promise<Pres
     },
     measure,
     conditions,
+    readLevels: async (paths) => listLevels(await readDisks(paths), thresholds),
     diskWarning: () => diskWarning,
     active: () => [...latest.keys()],
     subscribe: (onChange) => {
@@ -125,20 +138,20 @@ export async function readDisk(name: 'nodefs' | 'imagefs', path: string): Promis
 async function readFileSystems(
   dataDir: string,
   docker: DockerDirectories,
-  copies: readonly Copy[],
-): Promise<FileSystem[]> {
+  dataPaths: readonly string[],
+): Promise<Disk[]> {
   const locations: Omit<FileSystem, 'stats'>[] = [
     { path: dataDir, role: 'nodefs' },
     { path: docker.data, role: 'imagefs' },
     { path: docker.images, role: 'imagefs' },
     { path: volumesRoot(dataDir) },
     { path: '/' },
-    ...listDataPaths(copies, dataDir).map((path) => ({ path })),
+    ...dataPaths.map((path) => ({ path })),
   ]
-  const read = async (location: Omit<FileSystem, 'stats'>): Promise<FileSystem> => {
+  const read = async (location: Omit<FileSystem, 'stats'>): Promise<Disk> => {
     await requireResponsive(location.path)
     await access(location.path, constants.W_OK)
-    return { ...location, stats: await statfs(location.path) }
+    return { ...location, device: (await stat(location.path)).dev, stats: await statfs(location.path) }
   }
   const reads = locations.map((location) => withDeadline(undefined, STATFS_MS, () => read(location)).catch(() => []))
   return (await Promise.all(reads)).flat()

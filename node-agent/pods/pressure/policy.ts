@@ -4,13 +4,16 @@ import { ONE } from '../../../crds/kind/amounts.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { podAmounts } from '../../../crds/kubernetes/pod/requests.ts'
+import { findUnmountedData } from '../../../lib/workloads/container-files.ts'
+import { isPersistent } from '../../../lib/workloads/persistent-mounts.ts'
 import { isStaticUid, uidOf } from '../../bound-objects.ts'
+import { significantAmount } from '../../pressure/disk/policy.ts'
 import { formatAmount, type Shortage, SIGNALS } from './thresholds.ts'
 import type { DiskUsage } from './usage.ts'
 
 export interface Candidate {
   readonly pod: Readonly<Pod>
-  /** Refers to the resource under pressure; disk space is a proxy for inodes. */
+  /** Of the resource under pressure, so it may be a number of inodes. */
   readonly usedBytes: number
 }
 
@@ -57,6 +60,21 @@ export function rankForEviction(candidates: readonly Candidate[], { signal }: Sh
   return candidates.toSorted(
     (a, b) => exceeds(b) - exceeds(a) || priority(a) - priority(b) || evictionMessage(b) - evictionMessage(a),
   )
+}
+
+/** Undefined unless evictions can end the shortage. A pod that would free little is never chosen. */
+export function chooseDiskVictim(candidates: readonly Candidate[], shortage: Shortage): Candidate | undefined {
+  const { signal, threshold, available } = shortage
+  const least = significantAmount({ resource: SIGNALS[signal].resource === 'inodes' ? 'inodes' : 'disk', threshold })
+  const useful = candidates.filter(({ usedBytes }) => usedBytes >= least)
+  const freed = useful.reduce((sum, { usedBytes }) => sum + usedBytes, 0)
+  return available + freed >= threshold ? rankForEviction(useful, shortage)[0] : undefined
+}
+
+/** Its replacement could not start on another machine, or would start there without its data. */
+export function isBoundByData(pod: Readonly<Pod>): boolean {
+  const hasLocalVolume = pod.spec.volumes?.some((volume) => isPersistent(volume) && !volume.nfs) ?? false
+  return hasLocalVolume || findUnmountedData(pod) !== undefined
 }
 
 export function pressureMessage({ signal, threshold, available }: Shortage): string {

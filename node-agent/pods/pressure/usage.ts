@@ -5,12 +5,14 @@ import { basename, dirname, join } from 'node:path'
 import type { ContainerInspectInfo, ContainerInspectOptions } from 'dockerode'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { run } from '../../../lib/os/command.ts'
+import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { Engine } from '../engine.ts'
-import type { ObservedPod } from '../observed-pod.ts'
+import { isRunning, latestRuns, type ObservedPod } from '../observed-pod.ts'
 import type { PodVolume } from '../plan.ts'
+import { volumesDirectory } from '../volumes/pod-directories.ts'
 
 /** Bytes by name. */
 export interface DiskUsage {
@@ -46,8 +48,24 @@ export async function emptyDirUsage(
   const sizes = new Map<string, number>()
   for (const { name, emptyDir } of volumes)
     if (emptyDir && !emptyDir.medium)
-      sizes.set(name, await directoryBytes(join(dataDir, 'agent', 'pods', uidOf(pod), 'volumes', name), signal))
+      sizes.set(name, await directoryBytes(join(volumesDirectory(dataDir, uidOf(pod)), name), signal))
   return sizes
+}
+
+/** The pod's emptyDirs on disk, and the writable layers of its running containers if they are overlays. Needs no Docker. */
+export function listEphemeralDirectories(pod: Readonly<Pod>, observed: ObservedPod, dataDir: string): string[] {
+  const emptyDirs = (pod.spec.volumes ?? []).filter(({ emptyDir }) => emptyDir && !emptyDir.medium)
+  const running = latestRuns(observed).filter((run) => isRunning(run) && !observed.sandboxes.includes(run))
+  return [
+    ...emptyDirs.map(({ name }) => join(volumesDirectory(dataDir, uidOf(pod)), name)),
+    ...running.flatMap(({ pid }) => findUpperDirectory(pid) ?? []),
+  ]
+}
+
+function findUpperDirectory(pid: number): string | undefined {
+  const mounts = readTextOrEmpty(`/proc/${pid}/mountinfo`).split('\n')
+  const root = mounts.find((line) => line.split(' ')[4] === '/')
+  return /,upperdir=([^,]+)/.exec(root ?? '')?.[1]
 }
 
 async function containerBytes(id: string, { engine, signal }: Sources): Promise<number> {
@@ -70,20 +88,28 @@ async function logBytes(path: string): Promise<number> {
   return files.reduce((sum, file) => sum + (file?.size ?? 0), 0)
 }
 
-export async function directoryBytes(
+export function directoryBytes(
   path: string,
   signal: AbortSignal,
   limitMs = WALK_MS,
   size: 'allocated' | 'apparent' = 'allocated',
 ): Promise<number> {
+  return summarize(path, size === 'apparent' ? '--bytes' : '--block-size=1', signal, limitMs)
+}
+
+export function directoryInodes(path: string, signal: AbortSignal, limitMs = WALK_MS): Promise<number> {
+  return summarize(path, '--inodes', signal, limitMs)
+}
+
+async function summarize(path: string, unitOption: string, signal: AbortSignal, limitMs: number): Promise<number> {
   if (await access(path).catch(() => true)) return 0
-  const args = ['--summarize', '--one-file-system', size === 'apparent' ? '--bytes' : '--block-size=1', path]
+  const args = ['--summarize', '--one-file-system', unitOption, path]
   const timeoutMs = scaledTimeout(limitMs)
   // `du` exits with 1 when a file vanishes during the walk, and still prints the total.
   const { stdout, stderr } = await withDeadline(signal, timeoutMs, (stop) =>
     run('du', args, { timeoutMs, signal: stop }),
   )
-  const bytes = Number.parseInt(stdout, 10)
-  if (Number.isNaN(bytes)) throw new Error(`measuring ${path}: ${stderr.trim()}`)
-  return bytes
+  const total = Number.parseInt(stdout, 10)
+  if (Number.isNaN(total)) throw new Error(`measuring ${path}: ${stderr.trim()}`)
+  return total
 }

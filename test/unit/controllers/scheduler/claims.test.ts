@@ -11,6 +11,7 @@ import {
   PROVISIONER_ANNOTATION,
   SAME_MACHINE_AS,
 } from '../../../../crds/machine/volume-directories.ts'
+import { CRON_JOB_NAME } from '../../../../lib/workloads/owner-chain.ts'
 import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('scheduler: claims')
@@ -114,5 +115,30 @@ test('a claim with a dataSource keeps its pod unscheduled', () =>
 
 test('an empty dataSource is no data source', () =>
   assert.equal(place([pod('a', ['x'])], ['m1'], DIRECTORY_PROVISIONER, { dataSource: { kind: '', name: '' } }), ['m1']))
+
+test('a machine under DiskPressure takes the pods whose data it has, except those of a CronJob', () => {
+  const pressure = { type: 'DiskPressure', status: 'True' as const, reason: '', message: '', lastTransitionTime: '' }
+  const short = machines.map((each) => ({
+    ...each,
+    status: { ...each.status, conditions: [...(each.status.conditions ?? []), pressure] },
+  }))
+  const matchFields = [{ key: 'metadata.name', operator: 'In', values: ['m2'] }]
+  const nodeAffinity = { required: { nodeSelectorTerms: [{ matchFields }] } }
+  const bind = (one: Pod, volumeSpec: object): string[] => {
+    const volume = { metadata: { name: 'v' }, spec: { claimRef: { uid: 'data' }, ...volumeSpec } }
+    const claim = { metadata: { name: 'data', uid: 'data' }, spec: { volumeName: 'v' }, status: { phase: 'Bound' } }
+    const storage = { claims: { get: () => claim }, volumes: { get: () => volume } } as unknown as Storage
+    const actions = plan({ units: asUnits([one], storage), machines: short, assumed: new Map() })
+    return actions.flatMap((action) => (action.do === 'bind' ? action.machine : []))
+  }
+  assert.equal(bind(pod('database', ['data']), { nodeAffinity }), ['m2'])
+  assert.equal(bind(pod('on-nfs', ['data']), {}), [])
+  const scheduled = pod('dump', ['data'])
+  scheduled.metadata.annotations = { [CRON_JOB_NAME]: 'dump' }
+  scheduled.metadata.ownerReferences = [
+    { apiVersion: 'batch/v1', kind: 'Job', name: 'dump-1', uid: 'j', controller: true },
+  ]
+  assert.equal(bind(scheduled, { nodeAffinity }), [])
+})
 
 test.run()

@@ -1,4 +1,4 @@
-/** The pod planner as a table: observed containers → next steps. */
+/** The pod planner as a table: observed containers → next steps. It is long because all cases share its builders. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
@@ -393,6 +393,21 @@ test('a status is reused only while nothing that it depends on has changed', () 
 test('the pod is requeued when its backoff expires', () => {
   const { requeueAtMs } = planPod(view({ seen: [SANDBOX, ended('web', 1)], pauses: { web: 10_000 } }))
   assert.is(requeueAtMs, NOW + 9_000)
+})
+
+test('a held pod is stopped without finishing, says why, and starts again when the hold ends', () => {
+  const hold = 'it was filling the disk'
+  const plan = (given: PodView) => planPod(given).steps.map(words)
+  assert.equal(plan({ ...view({ seen: [SANDBOX, { name: 'web' }] }), hold }), ['stop web0'])
+  assert.equal(plan({ ...view({}), hold }), [])
+  const stopped = view({ seen: [{ state: 'exited' }, ended('web', 137)] })
+  assert.equal(plan({ ...stopped, hold }), [])
+  const { phase, containerStatuses } = computePodStatus({ ...stopped, hold }, { address: '10.0.0.1' })
+  assert.equal(
+    [phase, containerStatuses?.[0]?.state],
+    ['Running', { waiting: { reason: 'DiskExhausted', message: hold } }],
+  )
+  assert.equal(plan(stopped), ['make sandbox #1'])
 })
 
 test.run()

@@ -1,0 +1,160 @@
+/** Lists the directories and files that the machine's workloads write to. */
+import { lstatSync, readdirSync, readlinkSync } from 'node:fs'
+import { realpath, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { isWithin, serviceDirectories } from '../../../crds/backup/state-directories.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { volumeClaimName } from '../../../crds/kubernetes/pod/sources.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import type { Copy } from '../../../lib/data-copies/copies.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import { listPersistentMounts } from '../../../lib/workloads/persistent-mounts.ts'
+import { latestRuns, type ObservedPod } from '../../pods/observed-pod.ts'
+import { containersOf } from '../../pods/plan.ts'
+import { listEphemeralDirectories } from '../../pods/pressure/usage.ts'
+import { requireResponsive } from '../../pods/volumes/responsive.ts'
+import type { Subject } from '../offenders.ts'
+import type { Measurable } from './policy.ts'
+
+/** A place that a workload writes to, as its spec or its processes name it. */
+export interface Target {
+  readonly path: string
+  /** `ephemeral` is deleted with its pod. `hostPath` may also have files of others. `file` is open in a process. */
+  readonly type: 'data' | 'ephemeral' | 'hostPath' | 'file' | 'journal'
+  /** Absent for the journal, which all Units share. */
+  readonly subject?: Subject
+  readonly claim?: string
+  /** The link in /proc, through which an open file is reached even if it is deleted or private. */
+  readonly descriptor?: string
+}
+
+/** A target that exists. Several workloads may have one with the same key. */
+export interface Location extends Target, Measurable {
+  readonly device: number
+  readonly realPath: string
+}
+
+export const JOURNAL: Target = { path: '/var/log/journal', type: 'journal' }
+
+const UNIT_DIRECTORIES = { StateDirectory: '/var/lib', LogsDirectory: '/var/log', CacheDirectory: '/var/cache' }
+/** Per Unit. */
+const MAX_DESCRIPTORS = 2_000
+const MAX_OPEN_FILES = 200
+const OWNER_WRITE = 0o200
+const STAT_MS = 2_000
+
+function listCopyPaths(copies: readonly Copy[], isOwner: (owner: Copy['spec']['owner']) => boolean): string[] {
+  const inUse = copies.filter(({ spec, status }) => status?.role === 'Current' && isOwner(spec.owner))
+  return inUse.flatMap(({ status }) => status?.report?.paths ?? [])
+}
+
+/** The claims and host paths that the pod mounts writable. */
+export function listPodVolumes(pod: Readonly<Pod>, copies: readonly Copy[]): Target[] {
+  const { volumes = [] } = pod.spec
+  const mounts = containersOf(pod.spec).flatMap((container) => listPersistentMounts(container, volumes))
+  const written = volumes.filter((volume) => mounts.some(({ name }) => name === volume.name))
+  return written.flatMap((volume): Target[] => {
+    if (volume.hostPath) return [{ path: volume.hostPath.path, type: 'hostPath', subject: { pod } }]
+    const claim = volumeClaimName(pod.metadata.name, volume)
+    if (claim === undefined) return []
+    const paths = listCopyPaths(
+      copies,
+      ({ kind, namespace, name }) => kind !== 'Unit' && namespace === pod.metadata.namespace && name === claim,
+    )
+    return paths.map((path) => ({ path, type: 'data', subject: { pod }, claim }))
+  })
+}
+
+/** The pod's ephemeral storage, and the volumes that Docker has created for its images. */
+export function listContainerTargets(pod: Readonly<Pod>, observed: ObservedPod, dataDir: string): Target[] {
+  const subject = { pod }
+  const volumes = latestRuns(observed).flatMap(({ anonymousVolumes = [] }) => anonymousVolumes)
+  const logs = latestRuns(observed).flatMap(({ logPath }) => (logPath ? dirname(logPath) : []))
+  const ephemeral = [...listEphemeralDirectories(pod, observed, dataDir), ...logs]
+  return [
+    ...volumes.map(({ source }): Target => ({ path: source, type: 'data', subject })),
+    ...ephemeral.map((path): Target => ({ path, type: 'ephemeral', subject })),
+  ]
+}
+
+/** A Unit may write anywhere, so the files that its processes have open count too. */
+export function listUnitTargets(unit: Readonly<Unit>, pids: readonly number[], copies: readonly Copy[]): Target[] {
+  const subject = { unit }
+  const declared = Object.entries(UNIT_DIRECTORIES).flatMap(([setting, root]) =>
+    serviceDirectories(unit, setting).map((name) => join(root, name)),
+  )
+  const state = listCopyPaths(copies, ({ kind, name }) => kind === 'Unit' && name === unit.metadata.name)
+  const directories = [...new Set([...state, ...declared])].map((path): Target => ({ path, type: 'data', subject }))
+  const files = [...listWrittenFiles(pids)].map(([path, descriptor]): Target => {
+    return { path, type: 'file', subject, descriptor }
+  })
+  return [...directories, ...files]
+}
+
+/** Descriptors by path. */
+function listWrittenFiles(pids: readonly number[]): Map<string, string> {
+  const files = new Map<string, string>()
+  let budget = MAX_DESCRIPTORS
+  for (const pid of pids) {
+    if (budget <= 0 || files.size >= MAX_OPEN_FILES) break
+    const names = unlessGone(() => readdirSync(`/proc/${pid}/fd`))?.slice(0, budget) ?? []
+    budget -= names.length + 1
+    for (const name of names) {
+      const descriptor = `/proc/${pid}/fd/${name}`
+      const path = unlessGone(() => readlinkSync(descriptor))
+      if (!path?.startsWith('/') || path.startsWith('/dev/') || files.size >= MAX_OPEN_FILES) continue
+      if ((unlessGone(() => lstatSync(descriptor).mode) ?? 0) & OWNER_WRITE) files.set(path, descriptor)
+    }
+  }
+  return files
+}
+
+/** A process may exit or close a file at any time. */
+function unlessGone<T>(read: () => T): T | undefined {
+  try {
+    return read()
+  } catch {
+    return undefined
+  }
+}
+
+/**
+ * Omits the targets that are missing or do not respond, and those that would count a write twice or for the wrong
+ * workload. `hostDirectories` are filled by the host itself.
+ */
+export async function locate(targets: readonly Target[], hostDirectories: readonly string[]): Promise<Location[]> {
+  const attempts = targets.map((target) => withDeadline(undefined, STAT_MS, () => inspect(target)).catch(() => []))
+  const locations = (await Promise.all(attempts)).flat()
+  const owned = locations.filter(({ type }) => type !== 'file' && type !== 'hostPath').map(({ realPath }) => realPath)
+  return locations.filter(({ type, realPath }) => {
+    if (type === 'hostPath') {
+      const others = locations.filter((other) => other.type !== type || other.realPath !== realPath)
+      const foreign = [...hostDirectories, JOURNAL.path, ...others.map((other) => other.realPath)]
+      return !foreign.some((path) => isWithin(path, realPath === '/' ? '' : realPath))
+    }
+    return type !== 'file' || realPath.endsWith(' (deleted)') || !owned.some((other) => isWithin(realPath, other))
+  })
+}
+
+async function inspect(target: Target): Promise<Location[]> {
+  const { path, descriptor } = target
+  await requireResponsive(descriptor ? dirname(path) : path)
+  const stats = await stat(descriptor ?? path)
+  if (!stats.isDirectory() && !stats.isFile()) return []
+  const realPath = descriptor ? path : await realpath(path)
+  const createdAtMs = stats.birthtimeMs > 0 ? performance.now() - (Date.now() - stats.birthtimeMs) : undefined
+  // A file system may give a new directory the inode of a deleted one.
+  const key = `${stats.dev} ${stats.ino} ${stats.birthtimeMs}`
+  return [{ ...target, key, device: stats.dev, realPath, createdAtMs }]
+}
+
+/** Whether a directory with data has been deleted or replaced, as by `flotilla volume reset`. */
+export async function isReplaced(location: Location): Promise<boolean> {
+  if (location.type === 'file' || location.type === 'ephemeral') return false
+  try {
+    const [current] = await withDeadline(undefined, STAT_MS, () => inspect(location))
+    return current?.key !== location.key
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'ENOENT'
+  }
+}

@@ -1,0 +1,30 @@
+/** Tells the owner of a stopped writer what it wrote to, and how to free space. Pure. */
+import { formatAmount } from '../../pods/pressure/thresholds.ts'
+import type { Subject } from '../offenders.ts'
+import type { Location } from './locations.ts'
+import { type Level, recoveryLevel } from './policy.ts'
+
+export function formatDiskAmount({ resource }: Level, amount: number): string {
+  return formatAmount(resource === 'disk' ? 'nodefs.available' : 'nodefs.inodesFree', Math.ceil(amount))
+}
+
+export function describeHold(subject: Subject, location: Location, level: Level, machineName: string): string {
+  const { claim, path, type } = location
+  const needed = `${formatDiskAmount(level, recoveryLevel(level))}${level.resource === 'inodes' ? ' inodes' : ''}`
+  if (type === 'ephemeral')
+    return `its predecessor was evicted for filling the disk; it starts after a backoff, when ${needed} are free`
+  const cause = `stopped, because it was filling the disk through ${claim ? `the claim ${claim}` : path}`
+  const remedy = adviseOnFiles(subject, location, machineName)
+  return `${cause}; it starts again when ${needed} are free. To free space, run ${remedy}`
+}
+
+function adviseOnFiles(subject: Subject, { type, path, claim }: Location, machineName: string): string {
+  const onMachine = `flotilla exec ${machineName} --`
+  if (type === 'journal') return `"${onMachine} journalctl --rotate --vacuum-size=100M"`
+  if (type === 'file') return `"${onMachine} rm ${path}"`
+  const asAdministrator = `"${onMachine} rm -r ${path}/FILE"`
+  if ('unit' in subject || claim === undefined) return asAdministrator
+  const { metadata, spec } = subject.pod
+  const copy = `${metadata.name} -n ${metadata.namespace} -it --copy-to=cleanup -c ${spec.containers[0]?.name}`
+  return `${asAdministrator}, or open a shell on the claim with "kubectl debug ${copy} -- sh"`
+}

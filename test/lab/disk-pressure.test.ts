@@ -1,0 +1,205 @@
+// extended, deadline: 480 s
+/** Writers fill the small disk of a machine, beside a database that has more data than they do and writes a little. */
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { Machine, Pod, Unit } from '../../crds/index.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { runOrThrow } from '../../lib/os/command.ts'
+import { createTenant, type TestUser } from '../support/auth/team.ts'
+import { type BoundKubectl, bindKubectl } from '../support/clients/expect-kubectl.ts'
+import { kubectls } from '../support/clients/kubectl.ts'
+import { importBusyboxScript } from '../support/pods/import-busybox.ts'
+import { isReady } from '../support/pods/pod-machine.ts'
+import { flotilla, type Product, startProduct } from '../support/processes/product.ts'
+import { suiteOf } from '../support/requirements.ts'
+import { scenario } from '../support/scenario.ts'
+import { tempDir } from '../support/temp-dir.ts'
+import { until } from '../support/until.ts'
+
+const test = suiteOf('disk pressure', { needs: ['lab', 'nftables', 'docker', 'kubectl 1.34'] })
+const step = scenario(test)
+
+const IMAGE = 'bars/bb:1'
+const SHOP = { namespace: 'shop' }
+const TIMEOUT_MS = 60_000
+const STAY = 'trap "exit 0" TERM; sleep 9999 & wait'
+
+let dataDir: string
+let product: Product
+let tenant: TestUser
+let kubectl: BoundKubectl
+let bystanders: string[]
+
+test.before(async () => {
+  const image = join(tempDir(), 'disk')
+  dataDir = tempDir()
+  await runOrThrow('truncate', ['-s', '2G', image])
+  await runOrThrow('mkfs.ext4', ['-q', '-m', '0', '-N', '40000', image])
+  await runOrThrow('mount', ['-o', 'loop', image, dataDir])
+  product = await startProduct(['up', '--machines', '1'], { dataDir })
+  tenant = await createTenant(product, SHOP.namespace)
+  const [client] = (await kubectls()).slice(-1)
+  assert.ok(client)
+  kubectl = bindKubectl(client, () => tenant.kubeconfig)
+})
+test.after(async () => {
+  await product?.stop()
+  await until(() => runOrThrow('umount', [dataDir]).then(() => true), { what: 'the disk is unmounted' })
+})
+
+async function run(args: readonly string[], { kubeconfig }: Pick<TestUser, 'kubeconfig'> = product): Promise<string> {
+  const { code, stdout, stderr } = await flotilla(args, { kubeconfig, timeoutMs: TIMEOUT_MS })
+  assert.ok(code === 0 || args[0] === 'status' || args[0] === 'why', `${args.join(' ')}: ${stdout}${stderr}`)
+  return stdout
+}
+
+function onMachine(script: string): Promise<string> {
+  return run(['exec', 'm1', '--', 'sh', '-c', script])
+}
+
+function waitFor<T>(what: string, check: () => Promise<T>) {
+  return until(check, { what, timeoutMs: TIMEOUT_MS })
+}
+
+/** Runs `write` again and again, but only in the writer's first run. */
+function writeOnce(directory: string, write: string): string {
+  return `cd ${directory}; if mkdir ran; then sleep 3; while true; do ${write}; sleep 0.2; done; fi; ${STAY}`
+}
+
+const UPLOAD = 'fallocate -l 20M $(mktemp blob.XXXXXX)'
+
+async function deploy(name: string, script: string, hasClaim: boolean): Promise<void> {
+  const storage = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } }
+  const claim = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name }, spec: storage }
+  const volumes = [{ name: 'data', ...(hasClaim ? { persistentVolumeClaim: { claimName: name } } : { emptyDir: {} }) }]
+  const volumeMounts = [{ name: 'data', mountPath: '/data' }]
+  const containers = [{ name: 'c', image: IMAGE, command: ['sh', '-c', script], volumeMounts }]
+  const template = { metadata: { labels: { app: name } }, spec: { containers, volumes } }
+  const spec = { selector: { matchLabels: { app: name } }, template }
+  const deployment = { apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name }, spec }
+  const items = hasClaim ? [claim, deployment] : [deployment]
+  await kubectl.given(JSON.stringify({ apiVersion: 'v1', kind: 'List', items }), 'apply', '-f', '-')
+}
+
+function waitForPod(app: string, condition: (pod: Pod) => unknown): Promise<Pod> {
+  return waitFor(`a pod of ${app}: ${condition}`, async () => {
+    const { items } = await product.admin.list(Pod, { ...SHOP, labelSelector: `app=${app}` })
+    const found = items.find((pod) => !pod.metadata.deletionTimestamp && condition(pod))
+    if (found === undefined) throw new Error(JSON.stringify(items.map(({ status }) => status)))
+    return found
+  })
+}
+
+function findHold({ status }: Pod): string | undefined {
+  const waiting = status?.containerStatuses?.[0]?.state?.waiting
+  return waiting?.reason === 'DiskExhausted' ? waiting.message : undefined
+}
+
+async function listBystanders(): Promise<string[]> {
+  const { items } = await product.admin.list(Pod, { ...SHOP, labelSelector: 'app in (db,web)' })
+  return items.map((pod) => `${pod.status?.containerStatuses?.[0]?.containerID} ${isReady(pod)}`)
+}
+
+function waitForPressure(status: 'True' | 'False'): Promise<unknown> {
+  return waitFor(`DiskPressure is ${status}`, async () => {
+    const machine = await product.admin.get(Machine, 'm1')
+    return findCondition(machine.status?.conditions, 'DiskPressure')?.status === status
+  })
+}
+
+/** Resolves with the message of the hold, after the Unit has been stopped, named, cleaned up and started again. */
+async function fillWithUnit(name: string, setting: string, script: string, cleanUp: string): Promise<string> {
+  await onMachine(`cat >/var/${name}.sh <<'END'\n${script}\nEND`)
+  const content = `[Service]\n${setting}\nRestart=always\nExecStart=/bin/sh /var/${name}.sh\n`
+  await product.admin.create(Unit, { metadata: { name: `${name}.service` }, spec: { content } } as Unit)
+  const readActive = async () =>
+    findCondition((await product.admin.get(Unit, `${name}.service`)).status?.conditions, 'Active')
+  const message = await waitFor(`${name} is stopped`, async () => {
+    const active = await readActive()
+    return active?.message.includes('filling the disk') ? active.message : undefined
+  })
+  await waitFor(`${name} has exited`, async () => (await onMachine(`systemctl show -P MainPID ${name}`)).trim() === '0')
+  await waitFor(`status names ${name}`, async () => new RegExp(`${name}.service: it used`).test(await run(['status'])))
+  await onMachine(cleanUp)
+  await waitFor(`${name} runs again`, async () => (await readActive())?.status === 'True')
+  return message
+}
+
+test('on a machine without pods, a Unit that fills its logs or the inodes is stopped until there is room', async () => {
+  const logs = writeOnce('/var/log/chatty', UPLOAD)
+  assert.match(
+    await fillWithUnit('chatty', 'LogsDirectory=chatty', logs, 'rm /var/log/chatty/blob*'),
+    '/var/log/chatty',
+  )
+  const files = writeOnce('/var/lib/spool', 'seq 400 | (cd $(mktemp -d blob.XXXXXX); xargs touch)')
+  assert.match(await fillWithUnit('spool', 'StateDirectory=spool', files, 'rm -r /var/lib/spool/blob*'), /inodes/)
+})
+
+test('a Unit that fills a file outside its directories is stopped', async () => {
+  const grow = 'exec 3>>blob; size=$((size + 20)); fallocate -l "$size"M blob'
+  const script = `mkdir -p /var/stray; ${writeOnce('/var/stray', grow)}`
+  assert.match(await fillWithUnit('stray', '', script, 'rm /var/stray/blob'), 'flotilla exec m1 -- rm /var/stray/blob')
+})
+
+step('a pod that fills its claim is stopped in place and named, and the others keep running', async () => {
+  await onMachine(importBusyboxScript(IMAGE))
+  await waitForPressure('False')
+  const database = 'trap "exit 0" TERM; fallocate -l 900M /data/base; while true; do date >>/data/wal; sleep 0.1; done'
+  await deploy('db', database, true)
+  await deploy('web', `fallocate -l 5M /data/cache; ${STAY}`, false)
+  for (const app of ['db', 'web']) await waitForPod(app, isReady)
+  bystanders = await listBystanders()
+  await deploy('uploads', writeOnce('/data', UPLOAD), true)
+  assert.match(findHold(await waitForPod('uploads', findHold)) ?? '', 'the claim uploads')
+  await waitForPressure('True')
+  for (const user of [product, tenant])
+    await waitFor('status names the writer', async () => /uploads.*of disk on m1/s.test(await run(['status'], user)))
+  await waitFor('why names the claim', async () =>
+    /kubectl debug/.test(await run(['why', 'deployment/shop/uploads'], tenant)),
+  )
+  assert.equal(await listBystanders(), bystanders)
+})
+
+step("under pressure, the database's replacement starts on its data, and the writer's does not", async () => {
+  await kubectl('delete', 'pod', '-l', 'app in (db,uploads)')
+  await waitForPod('db', isReady)
+  await waitForPod('uploads', findHold)
+  bystanders = await listBystanders()
+})
+
+step('the tenant frees space with the command in the message, and the writer starts again', async () => {
+  const [, command = ''] =
+    /"kubectl (debug .*) -- sh"/.exec(findHold(await waitForPod('uploads', findHold)) ?? '') ?? []
+  await kubectl(...command.split(' ').filter((word) => word !== '-it'), '--', 'sh', '-c', `rm /data/blob*; ${STAY}`)
+  await waitForPod('uploads', isReady)
+  await kubectl('delete', 'pod', 'cleanup')
+  await waitFor('status no longer names the writer', async () => !/of disk on m1/.test(await run(['status'])))
+  assert.equal(await listBystanders(), bystanders)
+})
+
+step('the tenant gives up the data of a stopped writer', async () => {
+  await kubectl('exec', 'deployment/uploads', '--', 'rmdir', '/data/ran')
+  await kubectl('delete', 'pod', '-l', 'app=uploads')
+  await waitForPod('uploads', findHold)
+  await kubectl('delete', 'deployment/uploads', 'pvc/uploads')
+  await waitForPressure('False')
+  assert.equal(await listBystanders(), bystanders)
+})
+
+step('a pod that fills its writable layer is evicted', async () => {
+  await deploy('scratch', writeOnce('/tmp', UPLOAD), true)
+  await waitForPod('scratch', ({ status }) => status?.reason === 'Evicted')
+  await waitFor('status names the writer', async () => /scratch.*ephemeral-storage=/s.test(await run(['status'])))
+  await kubectl('delete', 'deployment/scratch')
+  await waitForPressure('False')
+  assert.equal(await listBystanders(), bystanders)
+})
+
+step('when a file of the host fills the disk, nothing is stopped', async () => {
+  await onMachine('fallocate -l $(($(df --output=avail -m /var | tail -1) - 100))M /var/download')
+  await waitForPressure('True')
+  await onMachine('sleep 25; rm /var/download')
+  assert.equal(await listBystanders(), bystanders)
+})
+
+test.run()
