@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { AUTHORITIES_ANNOTATION } from '../crds/access/ca-rotation.ts'
 import type { Machine } from '../crds/machine/machine.ts'
-import { DISK_FAILURE } from '../crds/machine/machine-faults.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import { createRecorder, type EventRecorder } from '../lib/controller/events.ts'
 import { group, type Runnable } from '../lib/controller/runnable.ts'
@@ -26,7 +25,7 @@ import type { Renewal } from './machine/certificate.ts'
 import { crashDetector } from './machine/crashes.ts'
 import { diskMonitor } from './machine/disks/monitor.ts'
 import type { DiskUsers } from './machine/disks/targets.ts'
-import { readAllocatable, readEpoch, readFacts } from './machine/facts.ts'
+import { readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
 import { localServerRunnable } from './machine/local-server.ts'
 import { runMonitored } from './machine/loop-health.ts'
@@ -36,18 +35,13 @@ import { type Registration, registration, waitUntilNameIsFree } from './machine/
 import { type MachineFacts, statusChange } from './machine/status.ts'
 import { initialSubsystemState, reportTo, type SubsystemState } from './machine/subsystem-state.ts'
 import { createMachineFactsReader } from './machine-facts.ts'
-import { createLogLinks } from './monitoring/log-links.ts'
 import { createRestartGuard, type RestartGuard } from './network/docker/restart-guard.ts'
 import { createMachineNetwork, type MachineNetwork, type NetworkState } from './network/index.ts'
 import { createPolicies } from './network-policy/index.ts'
 import type { AgentOptions } from './options.ts'
 import { openPodIdentities, type PodIdentities } from './pods/identities.ts'
-import { type PodsOptions, podsRunnable } from './pods/index.ts'
-import { hasContainer } from './pods/observed-pod.ts'
 import { openPressureMonitor } from './pods/pressure/monitor.ts'
-import { DiskGuard, type DiskGuardOptions } from './pressure/disk/guard.ts'
-import { guardRunnable } from './pressure/guard.ts'
-import { createOffenders, type Offenders } from './pressure/offenders.ts'
+import { createOffenders } from './pressure/offenders.ts'
 import { restoreTestsRunnable } from './restore-tests/index.ts'
 import type { ActionEvent } from './server/action.ts'
 import { createDelegatedAccess } from './server/delegated-access.ts'
@@ -58,12 +52,12 @@ import { type ManifestState, openStaticObjects, type StaticObjects } from './sta
 import { createMachineStats, type MachineStats } from './stats/index.ts'
 import { UsageRecorder } from './stats/recorder.ts'
 import { createExclusive } from './units/exclusive.ts'
-import { type UnitsOptions, unitsRunnable } from './units/index.ts'
 import { type MachineUpdates, machineUpdates } from './update/index.ts'
 import type { UpdateState } from './update/status.ts'
 import { createUploads } from './volume-transfers/import/uploads.ts'
 import { createVolumeReceiver } from './volume-transfers/index.ts'
 import { createVolumeStreams } from './volume-transfers/streams.ts'
+import { createDiskGuard, createGuard, createPodsRunnable, createUnitsRunnable } from './workload-runnables.ts'
 
 /**
  * Runs until `signal` aborts, and leaves all units running. Rejects if startup fails (the endpoint's address is in use,
@@ -195,95 +189,6 @@ function createMeters(
   return { usage, load, traffic: new Traffic(dataDir, serve && usage.requests) }
 }
 
-async function createUnitsRunnable(
-  { client, name: machineName, driver, dataDir, serverWaitMs, log }: AgentOptions,
-  manager: SubsystemState,
-  register: Registration,
-  {
-    events,
-    ...others
-  }: Pick<UnitsOptions, 'exclusive' | 'stateCopies' | 'staticUnits' | 'isInRotation' | 'offenders'> & {
-    events: EventRecorder
-  },
-): Promise<Runnable> {
-  return unitsRunnable({
-    client,
-    machineName,
-    driver,
-    dataDir,
-    log,
-    ...others,
-    epoch: readEpoch(),
-    ...(serverWaitMs !== undefined && { serverWaitMs }),
-    onDriverError: reportTo(manager, 'driverError', register),
-    isPodContainer: (container) => manager.pods.some((pod) => hasContainer(pod, container)),
-    onSynced: (listUnits) => {
-      manager.listUnits = listUnits
-    },
-    onSocketScanner: (requestScan) => {
-      manager.requestSocketScan = requestScan
-    },
-    onHostSockets: (others) => {
-      manager.listens = others
-      register.wake()
-    },
-    onEvent: (unit, { type, reason }, message) =>
-      events.record(
-        { apiVersion: Unit.apiVersion, kind: Unit.kind, metadata: unit.metadata },
-        { type, reason, message },
-      ),
-  })
-}
-
-function createPodsRunnable(
-  {
-    client,
-    name: machineName,
-    driver,
-    dataDir,
-    dockerSocket: socketPath,
-    servers,
-    connectToServer,
-    serverWaitMs,
-    allowedUnsafeSysctls,
-    evictionHard,
-    renewal,
-    log,
-  }: AgentOptions,
-  manager: SubsystemState,
-  register: Registration,
-  others: Omit<PodsOptions, 'client' | 'machineName' | 'dataDir' | 'log' | 'address' | 'room'>,
-): Runnable {
-  const linkLogs = driver.kind === 'system' ? createLogLinks(log) : undefined
-  return podsRunnable({
-    client,
-    machineName,
-    dataDir,
-    serverWaitMs,
-    evictionHard,
-    log,
-    ...others,
-    address: () => manager.hostAddress,
-    room: () => ({ allocatable: readAllocatable(), units: manager.listUnits?.() }),
-    onPods: (pods) => {
-      manager.pods = pods
-      void linkLogs?.(pods)
-    },
-    isConfined: driver.slices !== undefined,
-    onPodControl: (control) => {
-      manager.podControl = control
-    },
-    diskFailure: () => manager.diskFailures?.find(({ type }) => type === DISK_FAILURE)?.message,
-    conditions: register.conditions,
-    onTlsRenewal: renewal?.subscribe,
-    onEngine: reportTo(manager, 'docker', register),
-    onContainerFiles: reportTo(manager, 'containerFiles', register),
-    ...(socketPath !== undefined && { socketPath }),
-    ...(servers && { servers: servers.list, connectToServer }),
-    ...(allowedUnsafeSysctls && { allowedUnsafeSysctls }),
-  })
-}
-
 function createServicesRunnable(
   options: AgentOptions & { readonly events: EventRecorder },
   network: MachineNetwork,
@@ -314,24 +219,6 @@ function createLostMachinesRunnable(
   const isWorkload = (pid: string): boolean => isWorkloadProcess(pid, manager)
   const onUnreachable = services.setUnreachable
   return lostMachinesRunnable({ client, machineName, dataDir, network, isWorkload, onUnreachable, log })
-}
-
-function createGuard(
-  { driver, evictionHard, log }: AgentOptions,
-  manager: SubsystemState,
-  offenders: Offenders,
-): Runnable {
-  const workloads = { pods: () => manager.podControl, listUnits: () => manager.listUnits?.() ?? [] }
-  return guardRunnable({ ...workloads, slices: driver.slices, evictionHard, offenders, log })
-}
-
-function createDiskGuard(
-  { name: machineName, dataDir, driver, log }: AgentOptions,
-  manager: SubsystemState,
-  others: Pick<DiskGuardOptions, 'pressure' | 'offenders' | 'listCopies'>,
-): DiskGuard {
-  const workloads = { pods: () => manager.podControl, listUnits: () => manager.listUnits?.() ?? [] }
-  return new DiskGuard({ ...workloads, ...others, machineName, dataDir, slices: driver.slices, log })
 }
 
 function createDiskMonitor(

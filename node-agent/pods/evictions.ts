@@ -23,6 +23,7 @@ import { MONITOR_INTERVAL_MS, type PressureMonitor } from './pressure/monitor.ts
 import {
   type Candidate,
   chooseDiskVictim,
+  type Eviction,
   exceededLimit,
   hasStorageLimit,
   isBoundByData,
@@ -33,13 +34,6 @@ import {
 import { type Shortage, SIGNALS } from './pressure/thresholds.ts'
 import { containerUsage, directoryInodes, emptyDirUsage, listEphemeralDirectories } from './pressure/usage.ts'
 import { ContainerError } from './start-failure.ts'
-
-export interface Eviction {
-  readonly pod: Readonly<Pod>
-  readonly message: string
-  /** False if the pod exceeded a limit of its own. */
-  readonly isPressureVictim: boolean
-}
 
 interface EvictionOptions {
   readonly engine: Engine

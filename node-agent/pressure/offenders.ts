@@ -18,6 +18,7 @@ export interface Hold {
 export interface Offenders {
   /** Also records an Event, unless it repeats a report of throttling. */
   report(subject: Subject, offense: Offense): void
+  withdraw(subject: Subject, resource: Offender['resource']): void
   list(): Offender[]
   /** Drops the reports that are old, and those of objects that are gone or, if they are Units, have changed. */
   prune(present: readonly Subject[]): void
@@ -94,6 +95,9 @@ export function createOffenders(events: Pick<EventRecorder, 'record'>): Offender
   return {
     report,
     prune,
+    withdraw: (subject, resource) => {
+      if (reports.delete(`${nameWorkload(subject)} ${resource}`)) notify()
+    },
     list: () => Array.from(reports.values(), ({ offender }) => offender).slice(-MAX_REPORTS),
     hold: (unit, hold) => {
       holds.set(keyOfSubject({ unit }), hold)

@@ -11,6 +11,13 @@ import { significantAmount } from '../../pressure/disk/policy.ts'
 import { formatAmount, type Shortage, SIGNALS } from './thresholds.ts'
 import type { DiskUsage } from './usage.ts'
 
+export interface Eviction {
+  readonly pod: Readonly<Pod>
+  readonly message: string
+  /** False if the pod exceeded a limit of its own. */
+  readonly isPressureVictim: boolean
+}
+
 export interface Candidate {
   readonly pod: Readonly<Pod>
   /** Of the resource under pressure, so it may be a number of inodes. */

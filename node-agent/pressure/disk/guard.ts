@@ -288,17 +288,11 @@ export class DiskGuard implements Runnable, DiskWriters {
     this.#options.offenders.report(hold.writer.subject, hold.offense)
   }
 
-  #release(key: string, { offense }: Hold): void {
-    const { pods, listUnits, offenders } = this.#options
+  #release(key: string, { writer, offense }: Hold): void {
     this.#holds.delete(key)
     this.#notify()
-    if (offense.action !== 'Stopped') return
     // The report would still say that the workload is stopped.
-    const subjects: Subject[] = [
-      ...(pods()?.list() ?? []).map((pod) => ({ pod })),
-      ...listUnits().map((unit) => ({ unit })),
-    ]
-    offenders.prune(subjects.filter((subject) => keyOfSubject(subject) !== key))
+    if (offense.action === 'Stopped') this.#options.offenders.withdraw(writer.subject, offense.resource)
   }
 
   #notify(): void {
