@@ -13,8 +13,11 @@ const OUTPUT_CHUNK_BYTES = 128 * 1024
 
 const gzipAsync = promisify(gzip)
 
-/** Yields a gzip stream with one member per block. Uses up to `concurrency` threads. */
-export async function* compressBlocks(chunks: AsyncIterable<Buffer>, concurrency = 1): AsyncGenerator<Buffer> {
+/** Yields a gzip stream with one member per block. The options are an object, because `pipeline` passes one to a stage. */
+export async function* compressBlocks(
+  chunks: AsyncIterable<Buffer>,
+  { threads = 1 }: { readonly threads?: number } = {},
+): AsyncGenerator<Buffer> {
   const pending: Promise<Buffer>[] = []
   let block: Buffer[] = []
   let blockBytes = 0
@@ -23,7 +26,7 @@ export async function* compressBlocks(chunks: AsyncIterable<Buffer>, concurrency
     blockBytes += chunk.length
     if (blockBytes < BLOCK_BYTES) continue
     pending.push(compressBlock(Buffer.concat(block)))
-    if (pending.length >= concurrency) yield* pending.splice(0, 1)
+    if (pending.length >= threads) yield* pending.splice(0, 1)
     block = []
     blockBytes = 0
   }

@@ -19,6 +19,7 @@ import { compressBlocks } from '../../lib/images/compression.ts'
 import { LAYER_OFFER, MachineLayerOffer, readLayerOffer } from '../../lib/images/layer-offer.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { RestartGuard } from '../network/docker/restart-guard.ts'
+import { paced } from '../pacing.ts'
 import { exitStatus, failureStatus } from '../server/channels.ts'
 import { acceptClient, type CommandClient, type RequestedStreams } from '../server/pods/client.ts'
 import type { UpgradeHandler } from '../server/server.ts'
@@ -33,10 +34,25 @@ const PULL_QUEUE: QueueBound = {
   overflowError: () => new Error('too many pulls of this namespace are waiting; try again later'),
 }
 
+/** For whole images, and again for partial ones, which are usually small and must not wait for those. */
+const CONCURRENT_EXPORTS = 2
+const EXPORT_QUEUE: QueueBound = {
+  maxWaiting: 256,
+  overflowError: () => new Error('too many exports of images are waiting; try again later'),
+}
+
+interface Export {
+  readonly extent: 'whole' | 'partial'
+  readonly isCompressed: boolean
+  readonly open: () => Promise<Readable>
+}
+
 /** The handlers by path. */
 export function createImageSessions(images: LoadedImages, guard: RestartGuard): ReadonlyMap<string, UpgradeHandler> {
   const limitPulls = keyedLimiter(PULLS_PER_NAMESPACE, PULL_QUEUE)
-  const load: Session = async ({ stdin, stdout, disconnected }, query) => {
+  const sendArchive = createArchiveSender()
+  const load: Session = async (client, query) => {
+    const { stdin, stdout, disconnected } = client
     if (stdin === undefined || stdout === undefined) return
     if (query.has(LAYER_OFFER)) {
       const report = await images.reportLayers(await readLayerOffer(stdin, MachineLayerOffer))
@@ -46,7 +62,7 @@ export function createImageSessions(images: LoadedImages, guard: RestartGuard): 
     if (pulledName !== null) {
       const pulled = await images.openPulled(query.get(LOAD_NAMESPACE) ?? '', pulledName)
       if (query.get('format') === 'id') return pipeline([await pulled.readId(disconnected)], stdout)
-      return pipeline(await pulled.save(), compressBlocks, stdout, { signal: disconnected })
+      return sendArchive(client, { extent: 'whole', isCompressed: true, open: pulled.save })
     }
     const options = {
       isRecorded: query.has(RECORDED_LOAD),
@@ -59,19 +75,17 @@ export function createImageSessions(images: LoadedImages, guard: RestartGuard): 
       : await images.receive(stdin, options, disconnected)
     stdout.write(names.map((name) => `${name}\n`).join(''))
   }
-  const send: Session = async ({ stdout, disconnected: signal }, query) => {
+  const send: Session = async (client, query) => {
+    const { stdout, disconnected: signal } = client
     if (stdout === undefined) return
     const id = query.get('id') ?? ''
     const format = query.get('format')
     if (format === 'config') return pipeline([(await images.read(id)).config], stdout, { signal })
     const omittedCount = Number(query.get('omit'))
-    const archive: Readable =
-      omittedCount > 0
-        ? Readable.from(exportPartial(await images.read(id), omittedCount, signal))
-        : await images.export(id)
-    await (format === 'gzip'
-      ? pipeline(archive, compressBlocks, stdout, { signal })
-      : pipeline(archive, stdout, { signal }))
+    const isPartial = omittedCount > 0
+    const open = async () =>
+      isPartial ? Readable.from(exportPartial(await images.read(id), omittedCount, signal)) : images.export(id)
+    await sendArchive(client, { extent: isPartial ? 'partial' : 'whole', isCompressed: format === 'gzip', open })
   }
   const pull: Session = async ({ stdout, stderr, disconnected }, query, headers) => {
     const options = {
@@ -85,10 +99,7 @@ export function createImageSessions(images: LoadedImages, guard: RestartGuard): 
     stderr?.on('error', () => {})
     // Resolving a tag is quick, and must not wait for downloads.
     const queue = `${options.namespace}/${options.isDryRun ? 'resolve' : 'pull'}`
-    const result = await limitPulls(queue, () => {
-      disconnected.throwIfAborted()
-      return images.pull(options, disconnected)
-    })
+    const result = await limitPulls(queue, () => images.pull(options, disconnected), disconnected)
     if (stdout) await pipeline([JSON.stringify(result)], stdout)
   }
   return new Map([
@@ -96,6 +107,20 @@ export function createImageSessions(images: LoadedImages, guard: RestartGuard): 
     [IMAGE_LOAD_PATH, toHandler(load, guard, { stdin: true })],
     [IMAGE_EXPORT_PATH, toHandler(send, guard, {})],
   ])
+}
+
+/** A client that waits for its turn gets pings. One that stops reading answers none, and is disconnected. */
+function createArchiveSender(): (client: CommandClient, request: Export) => Promise<void> {
+  const limit = keyedLimiter(CONCURRENT_EXPORTS, EXPORT_QUEUE)
+  return async ({ stdout, disconnected: signal }, { extent, isCompressed, open }) => {
+    if (stdout === undefined) return
+    const send = async (): Promise<void> => {
+      const archive = await open()
+      const encode = (chunks: AsyncIterable<Buffer>) => paced(isCompressed ? compressBlocks(chunks) : chunks)
+      await pipeline(archive, encode, stdout, { signal })
+    }
+    await limit(extent, send, signal)
+  }
 }
 
 function toHandler(

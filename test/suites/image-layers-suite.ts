@@ -1,16 +1,18 @@
 /** Uploads and copies that omit layers. m1 has the image store under test, and m2 the classic one. */
+import { randomBytes } from 'node:crypto'
 import { truncateSync } from 'node:fs'
 import { join } from 'node:path'
-import { Readable } from 'node:stream'
+import { Readable, Writable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
-import { Machine, Namespace } from '../../crds/index.ts'
+import { LoadedImage, Machine, Namespace } from '../../crds/index.ts'
 import { AGENT_FEATURES, IMAGE_LAYERS } from '../../crds/machine/agent-features.ts'
 import { attachImageSession } from '../../lib/agent-api/images.ts'
 import { type Captured, captureOutput } from '../../lib/client/exec.ts'
 import { computeDigest, listArchivedImages } from '../../lib/images/archive.ts'
 import { computeChainIds, MISSING_LAYERS, offerLayers } from '../../lib/images/layer-offer.ts'
+import { fetchConfig, machineSource } from '../../lib/images/transfer.ts'
 import { run } from '../../lib/os/command.ts'
 import { type LoadResult, namespaceImagesPath } from '../../lib/server-api/namespace-images.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
@@ -26,6 +28,7 @@ import { packFiles } from '../support/pods/image-archive.ts'
 import { startImageRegistry } from '../support/pods/image-registry.ts'
 import { type ExtraMachine, type PodMachine, startPodMachine } from '../support/pods/pod-machine.ts'
 import { suiteOf } from '../support/requirements.ts'
+import { until } from '../support/until.ts'
 
 const test = suiteOf('omitted image layers', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
 const { signal } = new AbortController()
@@ -151,6 +154,44 @@ for (const behind of ['m1', 'm2'])
     assert.equal(await load(`red/${behind}:3`, layers, 2), ['m1', 'm2'])
     assert.is(fullExportCount, 0)
   })
+
+test('a machine exports two images at a time, and reads them only as fast as their receivers', async () => {
+  await loadWithoutM2('red/large:1', [packFiles({ random: randomBytes(3 * LARGE_BYTES) })])
+  const image = (await m1.admin.list(LoadedImage)).items.find(({ spec }) => spec.reference.endsWith('/large:1'))
+  assert.ok(image)
+  await until(() => fetchConfig(m1.admin, 'm1', image, signal), { what: 'the machine holds the image' })
+  const archives: Readable[] = []
+  const exportAll = m1.loadedImages.export
+  m1.loadedImages.export = async (id) => {
+    const archive = await exportAll(id)
+    archives.push(archive)
+    return archive
+  }
+  const served: (() => void)[] = []
+  const receivers = [1, 2, 3].map(() => {
+    const stop = new AbortController()
+    const disconnect = (): void => {
+      stalled.destroy()
+      stop.abort()
+    }
+    const stalled = new Writable({ write: () => void served.push(disconnect) })
+    const source = machineSource(m1.admin, 'm1', image, { format: 'gzip' })
+    return { disconnect, done: source(stalled, stop.signal).catch(() => {}) }
+  })
+  try {
+    await until(() => served.length >= 2, { what: 'data for two receivers', timeoutMs: 60_000 })
+    const listEnded = (): boolean[] => archives.map((archive) => archive.readableEnded)
+    assert.equal(listEnded(), [false, false])
+    await fetchConfig(m1.admin, 'm1', image, signal)
+    served[0]?.()
+    await until(() => served.length === 3, { what: 'data for the third receiver', timeoutMs: 60_000 })
+  } finally {
+    m1.loadedImages.export = exportAll
+    for (const { disconnect } of receivers) disconnect()
+    await Promise.all(receivers.map(({ done }) => done))
+  }
+  await until(() => archives.every((archive) => archive.destroyed), { what: 'the exports end' })
+})
 
 test("another namespace's layer is treated like an unknown one", async () => {
   await load('red/secret:1', [layer('secret')], 0)

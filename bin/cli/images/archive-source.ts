@@ -65,7 +65,7 @@ export async function openArchiveSource(file: Content, spool: Spool, signal: Abo
 export async function compressLayer(layer: Content, spool: Spool): Promise<Content> {
   if ((await readCompression(layer)) !== undefined) return layer
   try {
-    return await spool.add(compressBlocks(layer.read(), COMPRESSION_THREADS))
+    return await spool.add(compressBlocks(layer.read(), { threads: COMPRESSION_THREADS }))
   } catch (error) {
     if (error instanceof SpoolError) return layer
     throw error
@@ -84,7 +84,7 @@ async function extractLayers(
     for await (const entry of readTar(tar)) {
       if (!offsets.has(entry.offset)) continue
       const { head, content } = await peek(entry.content)
-      const compressed = detectCompression(head) ? content : compressBlocks(content, COMPRESSION_THREADS)
+      const compressed = detectCompression(head) ? content : compressBlocks(content, { threads: COMPRESSION_THREADS })
       extracted.set(entry.offset, await spool.add(compressed))
       if (extracted.size === offsets.size) break
     }

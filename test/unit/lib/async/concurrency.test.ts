@@ -29,6 +29,17 @@ test('a full queue rejects a task, and its capacity stays the same', async () =>
   assert.equal(await submitFour(), [1, 2, 3, 'busy'])
 })
 
+test('a task that is canceled while it waits leaves the queue at once', async () => {
+  const limit = limiter(1, { maxWaiting: 1, overflowError: () => new Error('busy') })
+  const cancel = new AbortController()
+  const running = limit(() => nextTurn('running'), cancel.signal)
+  const waiting = limit(async () => 'waiting', cancel.signal).catch(errorMessage)
+  cancel.abort(new Error('canceled'))
+  const next = limit(async () => 'next')
+  assert.is(await Promise.race([running, waiting]), 'canceled')
+  assert.equal(await Promise.all([running, next]), ['running', 'next'])
+})
+
 test('forEachConcurrently visits every item before it reports the first error', async () => {
   const visited: string[] = []
   const visit = async (item: string): Promise<void> => {
