@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import { KEEPALIVE_MS, MAX_RUNNING_SEARCHES } from '../../lib/agent-api/log-search.ts'
-import { keyedLimiter } from '../../lib/async/limiter.ts'
+import { keyedLimiter, limiter } from '../../lib/async/limiter.ts'
 import type { LogRecord } from '../../lib/logs/api.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
@@ -36,6 +36,8 @@ class TooManySearchesError extends Error {}
 
 /** The limits apply to each namespace, so that one tenant cannot lock out another. */
 const MAX_WAITING = 16
+/** Running and waiting, in all namespaces. Queuing further ones could deadlock searches that span several machines. */
+const MAX_OPEN = 64
 /** A client that stops reading must not hold its slot and its files forever. */
 const MAX_STALL_MS = 600_000
 /** Linux writes cached data to disk within about 35 s by default. */
@@ -48,13 +50,15 @@ const UNLISTED = 'the agent has not listed all current containers yet; retry lat
 export function createLogSearch(options: Options): LogSearchHandler {
   const overflowError = () => new TooManySearchesError('too many log searches in this namespace; retry later')
   const limit = keyedLimiter(MAX_RUNNING_SEARCHES, { maxWaiting: MAX_WAITING, overflowError })
+  const machineError = () => new TooManySearchesError('too many log searches on this machine; retry later')
+  const admit = limiter(MAX_OPEN, { maxWaiting: 0, overflowError: machineError })
   return async (parameters, response, signal) => {
     const query = await parseQuery(parameters).catch(errorMessage)
     if (typeof query === 'string') return sendStatus(response, 400, query)
     response.setHeader('content-type', 'application/x-ndjson')
     const keepalive = setInterval(() => response.write('\n'), KEEPALIVE_MS)
     try {
-      await limit(query.namespace, () => sendResults(query, options, response, signal))
+      await admit(() => limit(query.namespace, () => sendResults(query, options, response, signal), signal))
       response.end()
     } catch (error) {
       if (!(error instanceof TooManySearchesError)) throw error

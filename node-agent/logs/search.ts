@@ -2,6 +2,7 @@
 import { limiter } from '../../lib/async/limiter.ts'
 import type { LineMatcher } from '../../lib/logs/pattern.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { paced } from '../pacing.ts'
 import {
   DISORDER_MS,
   formatTime,
@@ -127,7 +128,7 @@ async function* scan(segment: Segment, search: Search): AsyncGenerator<Match[]> 
     signal.throwIfAborted()
     content = await segment.open(Date.parse(period.since) - DISORDER_MS)
     if (!selects(content)) return
-    for await (const records of content.batches) {
+    for await (const records of paced(content.batches)) {
       signal.throwIfAborted()
       yield await findMatches(decoder.decode(records, period), content, search)
       if ((timeOf(records.at(-1) ?? '') ?? '') > end) break

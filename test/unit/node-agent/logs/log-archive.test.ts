@@ -204,6 +204,20 @@ test('disk pressure empties the archive, and the affected searches say so after 
     assert.is((await machine.search(query)).warnings, '')
 })
 
+test('a machine refuses a search while 64 are open, whatever their namespaces', async () => {
+  await using machine = await openMachine()
+  const release = new AbortController()
+  const released = once(release.signal, 'abort')
+  machine.archive.segments = () => released.then(() => [])
+  const responses = await Promise.all(
+    Array.from({ length: 65 }, (_, index) => machine.request({ namespace: `tenant-${index}` })),
+  )
+  release.abort()
+  await Promise.all(responses.map((response) => response.text()))
+  assert.is(responses.filter(({ status }) => status === 429).length, 1)
+  assert.equal(await machine.search(), { lines: [], warnings: '' })
+})
+
 test('an invalid query is refused', async () => {
   await using machine = await openMachine()
   for (const query of [{ grep: '(' }, { grep: '(a{99}){9}' }, { since: 'x' }, { tail: '-1' }, { namespaceUid: '' }])
