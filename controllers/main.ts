@@ -83,6 +83,8 @@ export interface ControllersOptions {
   readonly servers?: KnownServers
   /** Time without a heartbeat after which a machine is lost. The leader lease scales with it. Defaults to 8,000. */
   readonly leaseDurationMs?: number
+  /** Holds restic's cache. Without it, there is none. */
+  readonly dataDir?: string
 }
 
 /** Connection pool size for `client`, equal to the scheduler's write concurrency. */

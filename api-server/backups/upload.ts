@@ -42,7 +42,7 @@ export async function uploadServerBackup(
     const feed = (input: Writable) => pipeline(createReadStream(path), input, { end: false })
     const tags = tagOptions({ source: SERVER_SOURCE, images, trigger })
     const args = ['backup', '--stdin', '--stdin-filename', SERVER_SOURCE, ...tags]
-    await restic(repository, args, { signal, feed, onLine: () => {} })
+    await restic(repository, args, { signal, feed, isBackground: true, onLine: () => {} })
   } finally {
     await clean()
   }

@@ -48,7 +48,8 @@ export async function controllers(flags: ControllersFlags): Promise<void> {
   exitWithParent()
   stopWithRemovedServer(flags.dataDir)
   try {
-    await runControllers({ client, identity, log, servers, leaseDurationMs: flags.leaseDuration, signal })
+    const { dataDir, leaseDuration: leaseDurationMs } = flags
+    await runControllers({ client, identity, log, servers, dataDir, leaseDurationMs, signal })
   } finally {
     metrics?.close()
   }
@@ -104,7 +105,7 @@ function exitWithParent(): void {
 
 export async function startControllers(
   server: ApiServer,
-  leaseDurationMs: number,
+  { dataDir, leaseDurationMs }: { readonly dataDir: string; readonly leaseDurationMs: number },
   log: Logger,
 ): Promise<{ close(): Promise<void> }> {
   const config = new KubeConfig()
@@ -112,7 +113,7 @@ export async function startControllers(
   const client = connect({ kubeconfig: config, ...CONNECTION })
   const stop = new AbortController()
   const identity = `${hostname()}-${process.pid}`
-  const running = runControllers({ client, identity, leaseDurationMs, log, signal: stop.signal }).catch(
+  const running = runControllers({ client, identity, dataDir, leaseDurationMs, log, signal: stop.signal }).catch(
     (error: unknown) => log.error({ err: error }, 'the controllers stopped unexpectedly'),
   )
   return {

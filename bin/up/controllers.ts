@@ -41,12 +41,12 @@ export function prepareControllers(flags: ControllersFlags, log: Logger): Contro
   return flags.controllers === 'in-process' ? prepareInProcess(flags, log) : prepareChild(flags, log)
 }
 
-function prepareInProcess({ leaseDuration }: ControllersFlags, log: Logger): Controllers {
+function prepareInProcess({ dataDir, leaseDuration }: ControllersFlags, log: Logger): Controllers {
   let running: Pick<Controllers, 'close'> | undefined
   return {
     async start(server) {
       const { startControllers } = await import('../daemons/controllers.ts')
-      running = await startControllers(server, leaseDuration, log)
+      running = await startControllers(server, { dataDir, leaseDurationMs: leaseDuration }, log)
     },
     async close() {
       const closing = running?.close()

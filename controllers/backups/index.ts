@@ -26,6 +26,7 @@ import { type FleetCaches, isActive } from './subjects.ts'
 
 interface Options extends ControllerDeps, FleetCaches {
   readonly client: ApiClient
+  readonly dataDir?: string
 }
 
 const ALL = 'all'

@@ -5,6 +5,7 @@ import { type BackupSource, sourceKey } from '../../crds/backup/volume-backup.ts
 import { retry } from '../async/retry.ts'
 import { waitFor } from '../async/wait-for.ts'
 import { tryParseObject } from '../encoding/json.ts'
+import { backgroundPrefix } from '../os/background.ts'
 import { runOrThrow } from '../os/command.ts'
 import { syncFileSystem } from '../os/durable-file.ts'
 import { errorMessage } from '../util/errors.ts'
@@ -12,7 +13,7 @@ import { type Repository, redact } from './repository.ts'
 import { ResticError, type ResticOptions, restic } from './run.ts'
 import { FIRST_PASS, readSnapshot, type Snapshot } from './snapshots.ts'
 
-export interface RestoreOptions extends Pick<ResticOptions, 'signal' | 'onProgress'> {
+export interface RestoreOptions extends Pick<ResticOptions, 'signal' | 'onProgress' | 'isBackground'> {
   readonly snapshotID: string
   /** A snapshot of any other source is refused. */
   readonly source: BackupSource
@@ -73,7 +74,7 @@ export async function restoreSnapshot(repository: Repository, options: RestoreOp
     const features = { supportsSparse: help.includes('--sparse'), supportsResume: help.includes('--overwrite') }
     await downloadThroughOutages({ ...options, ...features, repository, snapshot, cacheDir, target })
     const directories = await findDirectories(snapshot, target)
-    if (!features.supportsSparse) await digHoles(target, join(staging, 'times'), signal)
+    if (!features.supportsSparse) await digHoles(target, join(staging, 'times'), options)
     await syncFileSystem(target, signal)
     return directories
   } catch (error) {
@@ -106,7 +107,7 @@ function isOutage(error: unknown): error is ResticError {
 
 /** restic goes on after it has failed on a file. That is useful only for a partial restore of damaged data. */
 async function downloadOnce(download: Download): Promise<void> {
-  const { repository, snapshot, target, cacheDir, signal, onProgress, onPartial } = download
+  const { repository, snapshot, target, cacheDir, signal, onProgress, onPartial, isBackground = false } = download
   const failedPaths = new Set<string>()
   let attributeWarning: string | undefined
   let hasTriedAllFiles = false
@@ -129,7 +130,7 @@ async function downloadOnce(download: Download): Promise<void> {
   const sparse = download.supportsSparse ? ['--sparse'] : []
   const args = ['restore', snapshot.id, '--no-lock', '--verify', ...sparse, '--target', target]
   try {
-    await restic(repository, args, { signal, cacheDir, onProgress, onLine, stallLimitMs: STALL_LIMIT_MS })
+    await restic(repository, args, { signal, cacheDir, isBackground, onProgress, onLine, stallLimitMs: STALL_LIMIT_MS })
   } catch (error) {
     const isFatal = !(error instanceof ResticError) || error instanceof FileError
     const isExplained = hasTriedAllFiles && (failedPaths.size > 0 || attributeWarning !== undefined)
@@ -141,14 +142,15 @@ async function downloadOnce(download: Download): Promise<void> {
 }
 
 /** restic skips --verify after any error. A dry run (0.17 and newer) also hashes each file, and sets no attributes. */
-async function verifyContents({ repository, snapshot, target, cacheDir, signal }: Download): Promise<void> {
+async function verifyContents(download: Download): Promise<void> {
+  const { repository, snapshot, target, cacheDir, signal, isBackground = false } = download
   let isIdentical = false
   const onLine = (line: string): void => {
     const message = tryParseObject(line)
     if (message?.message_type === 'summary') isIdentical = !message.bytes_restored
   }
   const args = ['restore', snapshot.id, '--no-lock', '--dry-run', '--overwrite', 'always', '--json', '--target', target]
-  await restic(repository, args, { signal, cacheDir, onLine, stallLimitMs: STALL_LIMIT_MS })
+  await restic(repository, args, { signal, cacheDir, isBackground, onLine, stallLimitMs: STALL_LIMIT_MS })
   if (!isIdentical)
     throw new Error('the restored files differ from the backup; check the disk, or choose another machine')
 }
@@ -218,10 +220,12 @@ async function findDirectories(snapshot: Snapshot, target: string): Promise<Rest
  * Turns runs of zeros back into holes, where the file system supports that. `timesFile` carries each file's times across
  * the change. Programs are skipped, because the change would drop their capabilities.
  */
-async function digHoles(target: string, timesFile: string, signal: AbortSignal): Promise<void> {
+async function digHoles(target: string, timesFile: string, { signal, isBackground }: RestoreOptions): Promise<void> {
   const script =
     'for file; do touch -r "$file" "$0"; fallocate -d "$file" 2>/dev/null || :; touch -r "$0" "$file"; done'
   const largeFiles = ['-type', 'f', '-size', '+4M', '!', '-perm', '/6111']
   const args = [target, ...largeFiles, '-exec', 'sh', '-ec', script, timesFile, '{}', '+']
-  await runOrThrow('find', args, { timeoutMs: DIG_TIMEOUT_MS, signal })
+  const prefix = isBackground ? await backgroundPrefix(signal) : []
+  const [program = '', ...rest] = [...prefix, 'find', ...args]
+  await runOrThrow(program, rest, { timeoutMs: DIG_TIMEOUT_MS, signal })
 }

@@ -4,7 +4,7 @@
  */
 // biome-ignore lint/style/noRestrictedImports: streams data and progress, and stops restic gracefully
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
-import { constants, existsSync } from 'node:fs'
+import { constants } from 'node:fs'
 import { mkdtemp, open, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -14,10 +14,12 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { abandonAfterAbort } from '../async/abandon.ts'
 import { retry } from '../async/retry.ts'
 import { waitFor } from '../async/wait-for.ts'
+import { backgroundPrefix, killFirstIfOutOfMemory } from '../os/background.ts'
 import { runOrThrow } from '../os/command.ts'
 import { readTextOrEmpty } from '../os/files.ts'
 import { installAdvice } from '../os/install-advice.ts'
 import { tryKill } from '../os/signals.ts'
+import { withCache } from './cache.ts'
 import { prepareInvocation, READ_ONLY, type Repository, redact } from './repository.ts'
 import { scheduleUnlock } from './stale-locks.ts'
 
@@ -25,8 +27,10 @@ export interface ResticOptions {
   readonly signal: AbortSignal
   /** Without it, restic keeps no cache. */
   readonly cacheDir?: string | undefined
-  /** A command that runs restic, such as `lowPriority()`. */
-  readonly prefix?: readonly string[]
+  /** A command that runs restic. */
+  readonly wrapper?: readonly string[]
+  /** Makes restic yield to workloads. Omit it if a workload or a client waits for the result. */
+  readonly isBackground?: boolean
   /** Receives each line of both streams. Standard output is then not collected. If it throws, restic is stopped. */
   readonly onLine?: (line: string) => void
   /** Receives standard output as bytes instead, and is not ended. */
@@ -91,14 +95,10 @@ const STOP_GRACE_MS = 3_000
 const INVALID_PATTERN = '[\n'
 const MAX_OUTPUT_CHARS = 64 * 1024 * 1024
 const MAX_ERROR_LINES = 8
-
-/** A command prefix for low CPU and I/O weight. `nice` alone has no effect on processes in other cgroups. */
-export function lowPriority(hasSystemd: boolean): string[] {
-  // With cgroup v1, a weight makes systemd take over that hierarchy and later delete Docker's cgroups in it.
-  const weights = existsSync('/sys/fs/cgroup/cgroup.controllers') ? ['-p', 'CPUWeight=10', '-p', 'IOWeight=10'] : []
-  const scope = ['systemd-run', '--scope', '--quiet', '--collect', ...weights]
-  return [...(hasSystemd ? scope : []), 'nice', '-n', '10', 'ionice', '-t', '-c', '2', '-n', '7']
-}
+/** Go would let the heap double between collections. Unlike GOMEMLIMIT, a ratio suits a repository of any size. */
+const SAVE_MEMORY = { GOGC: '20' }
+const KILLED =
+  'restic was killed, probably because the machine ran out of memory; check "journalctl -k" there, and free some memory'
 
 /** Resolves with standard output. Removes stale locks, and waits briefly for others. Rejects with `ResticError`. */
 export async function restic(repository: Repository, args: readonly string[], options: ResticOptions): Promise<string> {
@@ -108,7 +108,9 @@ export async function restic(repository: Repository, args: readonly string[], op
   const runInScratchDirectory = async (): Promise<string> => {
     const directory = await mkdtemp(join(tmpdir(), 'flotilla-restic-'))
     try {
-      return await runOnce(repository, args, directory, options)
+      return await withCache(options.cacheDir, (cacheDir) =>
+        runOnce(repository, args, directory, { ...options, cacheDir }),
+      )
     } finally {
       await rm(directory, { recursive: true, force: true })
     }
@@ -125,15 +127,18 @@ export async function restic(repository: Repository, args: readonly string[], op
 }
 
 async function runOnce(repository: Repository, args: readonly string[], directory: string, options: ResticOptions) {
-  const { signal, cacheDir, prefix = [], onOpen, feed } = options
+  const { signal, cacheDir, wrapper = [], isBackground, onOpen, feed } = options
   const { env, options: access } = await prepareInvocation(repository, directory)
   const gate = onOpen || feed ? join(directory, 'gate') : undefined
   if (gate) await runOrThrow('mkfifo', [gate])
+  const prefix = isBackground ? [...wrapper, ...(await backgroundPrefix(signal))] : wrapper
   signal.throwIfAborted()
   // An orphaned restic would take the end of its input for the end of the data.
   const [program = '', ...rest] = [...prefix, 'setpriv', '--pdeathsig', 'KILL', 'restic', ...access, ...args]
   rest.push(...(cacheDir ? ['--cache-dir', cacheDir] : ['--no-cache']), ...(gate ? ['--exclude-file', gate] : []))
-  const child = spawn(program, rest, { env: { ...env, RESTIC_PROGRESS_FPS: '1' }, cwd: '/', detached: true })
+  const tuning = { RESTIC_PROGRESS_FPS: '1', ...(isBackground && SAVE_MEMORY) }
+  const child = spawn(program, rest, { env: { ...env, ...tuning }, cwd: '/', detached: true })
+  if (child.pid !== undefined) killFirstIfOutOfMemory(child.pid)
   const stopping = new AbortController()
   let killTimer: NodeJS.Timeout | undefined
   const stop = (reason: unknown): void => {
@@ -172,6 +177,7 @@ async function runOnce(repository: Repository, args: readonly string[], director
   if (mayHaveLeftLock(args, child, output.errors))
     scheduleUnlock(repository.url, (limit) => restic(repository, ['unlock'], { signal: limit }))
   if (aborted) throw reason
+  if (child.signalCode === 'SIGKILL') throw new ResticError('Killed', KILLED)
   if (code !== 0) throw explain(repository, output.errors)
   return output.text
 }
@@ -233,6 +239,6 @@ function explain(repository: Repository, lines: readonly string[]): ResticError 
   const relevant = text
     .replace(/ returned error, retrying after \S+/g, ':')
     .split('\n')
-    .filter((line) => line && !/cleaning up|context canceled|^Is there|^\w+:\S+$/.test(line))
+    .filter((line) => line && !/cleaning up|context canceled|^Is there|^nice: |^\w+:\S+$/.test(line))
   return new ResticError(reason, `${advice} (${[...new Set(relevant)].slice(-4).join('; ').slice(-600)})`)
 }

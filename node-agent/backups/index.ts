@@ -9,7 +9,7 @@ import { createInformer } from '../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
-import { removeCachesOfEarlierBoots } from '../../lib/restic/cache.ts'
+import { removeEarlierCaches, resticCacheDir } from '../../lib/restic/cache.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import type { DataCopies } from '../data-copies/index.ts'
 import { attemptSet, failedStatus, reportStatus } from './attempt.ts'
@@ -74,7 +74,7 @@ export function backupsRunnable(options: Options): Runnable {
   const controller = createController({ name: 'volume backups', reconcile, timeoutMs: BACKUP_TIMEOUT_MS, log })
   const recovered = thawRecorded(frozenRecord(dataDir))
     .then(() => removeScratch(dataDir))
-    .then(() => removeCachesOfEarlierBoots(dataDir))
+    .then(() => removeEarlierCaches(resticCacheDir(dataDir)))
     .catch((err: unknown) => log.warn({ err }, 'failed to clean up after an interrupted backup'))
   const recovery: Runnable = { name: 'recovery', start: (signal) => aborted(signal).then(() => recovered) }
   // The agent must also start without an API server.

@@ -2,19 +2,17 @@
 import { lstat } from 'node:fs/promises'
 import * as z from 'zod'
 import { resticCacheDir } from '../../lib/restic/cache.ts'
-import { lowPriority, ResticError, type ResticOptions, restic } from '../../lib/restic/run.ts'
+import { ResticError, type ResticOptions, restic } from '../../lib/restic/run.ts'
 import { DUMP_FILE, FIRST_PASS, SNAPSHOT_ID_LENGTH, tagOptions } from '../../lib/restic/snapshots.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import type { Job, Member } from './job.ts'
 
-export interface Pass extends Pick<ResticOptions, 'onOpen' | 'feed'> {
+export interface Pass extends Pick<ResticOptions, 'onOpen' | 'feed' | 'wrapper'> {
   /** `FirstPass` and `Placeholders` only serve as parents, and are never restored. */
   readonly kind: 'FirstPass' | 'Placeholders' | 'Freeze' | 'Live' | 'Dump'
   /** For progress reports. */
   readonly step: string
   readonly args?: readonly string[]
-  /** A command that runs restic. */
-  readonly wrapper?: readonly string[]
   /** If true, restic has normal priority, because the application waits for it. */
   readonly isUrgent?: boolean
 }
@@ -84,7 +82,7 @@ export function openPass(job: Job, member: Member, pass: Omit<Pass, 'onOpen'>): 
 
 async function runRestic(job: Job, member: Member, pass: Pass): Promise<PassResult> {
   const { host, signal } = job
-  const { kind, step, args = [], wrapper = [], isUrgent, ...hooks } = pass
+  const { kind, step, args = [], isUrgent, ...options } = pass
   let result: PassResult | undefined
   // The checks are chained, so that a hung disk occupies only one thread.
   let hasLostFile = Promise.resolve(false)
@@ -106,9 +104,9 @@ async function runRestic(job: Job, member: Member, pass: Pass): Promise<PassResu
   const input =
     kind === 'Dump' ? ['--stdin', '--stdin-filename', DUMP_FILE] : ['--one-file-system', ...member.target.directories]
   const command = ['backup', '--json', ...labelOptions(job, member, kind), ...args, ...input]
-  const prefix = [...wrapper, ...(isUrgent ? [] : lowPriority(host.driver.kind === 'system'))]
+  const cacheDir = resticCacheDir(host.dataDir)
   try {
-    await restic(job.repository, command, { ...hooks, cacheDir: resticCacheDir(host.dataDir), prefix, onLine, signal })
+    await restic(job.repository, command, { ...options, cacheDir, isBackground: !isUrgent, onLine, signal })
   } catch (error) {
     // A running application deletes files between restic's listing and reading them.
     if (!(result && error instanceof ResticError)) throw error

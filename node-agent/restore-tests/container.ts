@@ -3,6 +3,8 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ContainerCreateOptions } from 'dockerode'
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { KILL_FIRST } from '../../lib/os/background.ts'
+import { BACKGROUND_SLICE, POD_SLICE } from '../../lib/os/slices.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { type ContentsOptions, createPodContents } from '../pods/contents.ts'
 import { call, type Engine, LABEL, openEngine } from '../pods/engine.ts'
@@ -110,10 +112,16 @@ export async function removeContainers({ uid, directory }: Scratch, dockerSocket
 /** The pod reconciler would remove a container with an unknown pod's uid. If memory runs out, the test is killed first. */
 function toTestContainer(options: ContainerCreateOptions, { uid }: Scratch): ContainerCreateOptions {
   const { [LABEL.uid]: _podUid, ...labels } = options.Labels ?? {}
+  // Any other parent has the pod's own limits, or belongs to Docker's cgroupfs driver, which cannot use a slice.
+  const isInPodSlice = options.HostConfig?.CgroupParent === POD_SLICE
   return {
     ...options,
     Labels: { ...labels, [TEST_LABEL]: uid },
-    HostConfig: { ...options.HostConfig, OomScoreAdj: 1_000 },
+    HostConfig: {
+      ...options.HostConfig,
+      ...(isInPodSlice && { CgroupParent: BACKGROUND_SLICE }),
+      OomScoreAdj: KILL_FIRST,
+    },
   }
 }
 

@@ -122,7 +122,8 @@ async function restoreCopies(attempt: Attempt): Promise<Copies> {
     signal.throwIfAborted()
     await onStep(`restoring snapshot ${snapshotID} of ${sourceKey(source)}`)
     // The agent's restic cache is not used, because it would hide damage in the repository.
-    copies.set(sourceName, await restoreSnapshot(repository, { snapshotID, source, staging, signal }))
+    const options = { snapshotID, source, staging, isBackground: true, signal }
+    copies.set(sourceName, await restoreSnapshot(repository, options))
   }
   return copies
 }

@@ -9,6 +9,7 @@ import {
   VolumeTransfer,
 } from '../../crds/machine/volume-transfer.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile, type Source } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
@@ -21,7 +22,7 @@ import { receiveUnit } from './receive-unit.ts'
 import { createReplacedState } from './replaced-state.ts'
 import { removeStagingDirectory, stagingRoots } from './staging.ts'
 import { REMOVAL_TIMEOUT_MS } from './state-paths.ts'
-import { type ReceiverOptions, reportProgress } from './work.ts'
+import { type ReceiverOptions, reportProgress, type Work } from './work.ts'
 
 interface Job {
   readonly phase: string | undefined
@@ -30,6 +31,8 @@ interface Job {
 }
 
 const REPORT_MS = 2_000
+/** Each restic holds the repository's index in memory. */
+const CONCURRENT_RESTORES = 2
 
 export function createVolumeReceiver(options: ReceiverOptions): Runnable & Source {
   const { client, machineName, log } = options
@@ -37,6 +40,7 @@ export function createVolumeReceiver(options: ReceiverOptions): Runnable & Sourc
   const transfers = createInformer({ client, kind: VolumeTransfer, fieldSelector, log })
   /** By the name of the new volume. A job stays after it has finished, until the informer shows its report. */
   const jobs = new Map<string, Job>()
+  const shared = { ...options, limitRestores: limiter(CONCURRENT_RESTORES) }
   const stop = async (name: string, { stopping, settled }: Job): Promise<void> => {
     stopping.abort()
     await settled
@@ -48,7 +52,7 @@ export function createVolumeReceiver(options: ReceiverOptions): Runnable & Sourc
     for (const [name, transfer] of unfinished) {
       if (jobs.has(name) || !isAwaitingMachine(transfer)) continue
       const stopping = new AbortController()
-      jobs.set(name, { phase: transfer.status?.phase, stopping, settled: runJob(transfer, options, stopping.signal) })
+      jobs.set(name, { phase: transfer.status?.phase, stopping, settled: runJob(transfer, shared, stopping.signal) })
     }
     await removeStaging(unfinished, options, signal)
     return DONE
@@ -88,7 +92,7 @@ async function removeStaging(
 /** Does the work of the transfer's current phase. Never rejects. */
 async function runJob(
   transfer: Readonly<VolumeTransfer>,
-  options: ReceiverOptions,
+  options: ReceiverOptions & Pick<Work, 'limitRestores'>,
   signal: AbortSignal,
 ): Promise<void> {
   const report = (progress: TransferProgress): Promise<boolean> =>

@@ -8,7 +8,7 @@ import { Unit } from '../../crds/unit/unit.ts'
 import { listIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
 import { resticCacheDir } from '../../lib/restic/cache.ts'
 import { loadRepository } from '../../lib/restic/repository.ts'
-import { type RestoredDirectory, restoreSnapshot } from '../../lib/restic/restore.ts'
+import { type RestoredDirectory, type RestoreOptions, restoreSnapshot } from '../../lib/restic/restore.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { checkSharedSnapshot } from './shared-snapshot.ts'
 import { retryStep, type Work } from './work.ts'
@@ -36,7 +36,7 @@ async function download(scratch: string, work: Work): Promise<{ directory: strin
   const notes: string[] = []
   const addNote = (description: string): void => void notes.push(description)
   const snapshotID = backup.status?.snapshotID ?? ''
-  const restored = await restoreSnapshot(repository, {
+  const options: RestoreOptions = {
     snapshotID,
     source: sourceOf(backup),
     staging: scratch,
@@ -45,7 +45,8 @@ async function download(scratch: string, work: Work): Promise<{ directory: strin
     onWarning: addNote,
     onProgress,
     signal,
-  })
+  }
+  const restored = await work.limitRestores(() => restoreSnapshot(repository, options), signal)
   if (!unitName) {
     const volume = restored[0]?.restored ?? ''
     // Claims that were saved together each have their own snapshot.

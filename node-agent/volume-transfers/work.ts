@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import { type TransferProgress, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { createBackoff } from '../../lib/async/backoff.ts'
+import type { Limiter } from '../../lib/async/limiter.ts'
 import { retry } from '../../lib/async/retry.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
@@ -24,6 +25,8 @@ export interface ReceiverOptions {
 
 export interface Work extends ReceiverOptions {
   readonly transfer: Readonly<VolumeTransfer>
+  /** Shared by the machine's restores of backups. */
+  readonly limitRestores: Limiter
   readonly onProgress: (bytes: number) => void
   readonly signal: AbortSignal
 }

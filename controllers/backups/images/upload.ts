@@ -5,7 +5,7 @@ import { drained } from '../../../lib/async/drained.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { machineSource, transferImage } from '../../../lib/images/transfer.ts'
 import { findImageSnapshot, IMAGE_FILE, imageTags } from '../../../lib/restic/images.ts'
-import { lowPriority, restic } from '../../../lib/restic/run.ts'
+import { restic } from '../../../lib/restic/run.ts'
 import { listSnapshots, type Snapshot, tagOptions } from '../../../lib/restic/snapshots.ts'
 import type { Session } from '../repository/context.ts'
 import { findOutdated } from './plan.ts'
@@ -21,7 +21,7 @@ export async function uploadImage(image: Readonly<LoadedImage>, machine: string,
     return transferImage({ id, source: machineSource(client, machine, image), consume }, feeding)
   }
   const args = ['backup', '--stdin', '--stdin-filename', IMAGE_FILE, ...tagOptions(imageTags(image))]
-  await restic(repository, args, { cacheDir, prefix: lowPriority(false), feed, onLine: () => {}, signal })
+  await restic(repository, args, { cacheDir, isBackground: true, feed, onLine: () => {}, signal })
   if (!findImageSnapshot(await refreshStatuses(session), id)) throw new Error('the repository does not list the upload')
   log.info({ image: reference, machine }, 'backed up a loaded image')
 }

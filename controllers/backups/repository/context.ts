@@ -19,6 +19,8 @@ import { buildCatalog, type Catalog } from './catalog.ts'
 export interface RepositoryDeps {
   readonly client: ApiClient
   readonly log: Logger
+  /** Without it, restic has no cache. */
+  readonly dataDir?: string
   readonly repositories: Informer<BackupRepository>
   readonly policies: Informer<BackupPolicy>
   readonly backups: Informer<VolumeBackup>
@@ -37,7 +39,7 @@ export interface RepositoryDeps {
 /** The context of one reconcile. */
 export interface Session extends RepositoryDeps {
   readonly repository: Repository
-  readonly cacheDir: string
+  readonly cacheDir: string | undefined
   readonly signal: AbortSignal
 }
 

@@ -3,10 +3,6 @@
  * a restore must not wait that long for its backups to be listed.
  */
 
-import { existsSync, mkdtempSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { isFinished } from '../../../crds/backup/volume-backup.ts'
 import { nextRunMs } from '../../../lib/backups/schedule.ts'
@@ -21,8 +17,8 @@ import {
 import { LeaderPausedError } from '../../../lib/controller/leader-gate.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { loadRepository } from '../../../lib/restic/repository.ts'
-import { aborted } from '../../../lib/time/clock.ts'
 import { createImageBackups } from '../images/index.ts'
+import { createCache } from './cache.ts'
 import type { Catalog } from './catalog.ts'
 import type { RepositoryDeps, Session } from './context.ts'
 import { createKeptReasonWriter } from './kept-reasons.ts'
@@ -40,13 +36,13 @@ const SETTLE_MS = 10_000
 /** No backup may be assigned while `isLocked` returns true. */
 export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked(): boolean } {
   const { client, log, repositories } = deps
-  const cache = createCache()
+  const cache = createCache(deps)
   const readers = watchReaders(deps)
   let latestCatalog: Promise<Catalog> | undefined
   let isLocked = false
   const openSession = async (signal: AbortSignal): Promise<Session> => {
     const repository = await loadRepository(client, signal)
-    return { ...deps, repository, cacheDir: cache.ensureDirectory(), signal }
+    return { ...deps, repository, cacheDir: cache.directory, signal }
   }
   const onSnapshotsChanged = (): void => catalog.enqueue(REPOSITORY_NAME)
   const imageBackups = createImageBackups({
@@ -130,22 +126,4 @@ function createTriggers(
     createTrigger('backup-result trigger', results, () => catalog.enqueueAfter(REPOSITORY_NAME, SETTLE_MS)),
     createTrigger('backup-repository trigger', conditions, () => maintenance.enqueue(REPOSITORY_NAME)),
   ]
-}
-
-/** restic's cache of encrypted metadata. It is created on first use, and removed when the leader stops. */
-function createCache(): Runnable & { ensureDirectory(): string } {
-  let directory: string | undefined
-  return {
-    name: 'restic cache',
-    ensureDirectory: () => {
-      if (directory === undefined || !existsSync(directory))
-        directory = mkdtempSync(join(tmpdir(), 'flotilla-restic-cache-'))
-      return directory
-    },
-    start: async (signal) => {
-      await aborted(signal)
-      // An interrupted restic may still be writing to it.
-      if (directory) await rm(directory, { recursive: true, force: true, maxRetries: 5 })
-    },
-  }
 }

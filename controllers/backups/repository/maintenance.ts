@@ -3,7 +3,7 @@
 import { BackupRepository, findDamage, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { findExpiredImages } from '../../../lib/restic/images.ts'
 import { recordTask } from '../../../lib/restic/repository.ts'
-import { lowPriority, ResticError, restic } from '../../../lib/restic/run.ts'
+import { ResticError, restic } from '../../../lib/restic/run.ts'
 import { saveVerdict } from '../../../lib/restic/verdicts.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import type { Catalog } from './catalog.ts'
@@ -142,5 +142,5 @@ async function runDeletion(args: readonly string[], { repository, cacheDir, sign
   const onLine = (line: string): void => {
     if (line.startsWith('Remove(<') && /\(403\)|access denied/i.test(line)) throw new Error(DELETION_REFUSED)
   }
-  await restic(repository, args, { cacheDir, prefix: lowPriority(false), onLine, signal })
+  await restic(repository, args, { cacheDir, isBackground: true, onLine, signal })
 }

@@ -2,7 +2,7 @@
 import { type BackupRepository, findDamage } from '../../../crds/backup/backup-repository.ts'
 import { nextRunMs } from '../../../lib/backups/schedule.ts'
 import { redact } from '../../../lib/restic/repository.ts'
-import { lowPriority, restic } from '../../../lib/restic/run.ts'
+import { restic } from '../../../lib/restic/run.ts'
 import type { Session } from './context.ts'
 
 const OUTAGE_RETRY_MS = 3_600_000
@@ -58,7 +58,7 @@ export async function verify(
   const subset = chooseSubset(object)
   const args = subset ? ['check', `--read-data-subset=${subset}`] : ['check']
   try {
-    await restic(repository, args, { cacheDir, prefix: lowPriority(false), onLine, signal })
+    await restic(repository, args, { cacheDir, isBackground: true, onLine, signal })
   } catch (error) {
     if (finding === undefined) throw error
     throw new DamageError(redact(finding, repository).slice(0, MAX_MESSAGE_CHARS), { cause: error })
