@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { MAX_OUTPUT_CHARS } from '../../crds/backup/restore-test.ts'
 import { STATE_ROOT, stateDirectories } from '../../crds/backup/state-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { BACKGROUND_PROPERTIES, KILL_FIRST } from '../../lib/os/background.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
 import type { RestoredDirectory } from '../../lib/restic/restore.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
@@ -55,12 +56,12 @@ const ISOLATION = [
   'ProtectSystem=strict',
   'ProtectHome=read-only',
   'ProtectControlGroups=yes',
-  'OOMScoreAdjust=1000',
   // systemd reports success for a service that SIGTERM has stopped.
   'KillSignal=SIGKILL',
   // Hides the state, sockets and shared memory of all live services.
   `TemporaryFileSystem=${STATE_ROOT} /run /dev/shm:mode=1777`,
 ]
+const BACKGROUND = [...BACKGROUND_PROPERTIES, `OOMScoreAdjust=${KILL_FIRST}`]
 /** A PID file in the copy names a live process, which the command must not find or signal. PrivatePIDs= needs systemd 257. */
 const PRIVATE_PROCESSES = ['unshare', '--pid', '--ipc', '--fork', '--kill-child', '--mount-proc']
 const CAPABILITIES = '-all,+chown,+dac_override,+fowner,+fsetid,+kill,+net_bind_service,+setgid,+setuid'
@@ -83,7 +84,13 @@ export async function runService(request: ServiceRequest, signal: AbortSignal): 
     `STATE_DIRECTORY=${statePaths.join(':')}`,
     ...properties.Environment,
   ]
-  const settings = [...ISOLATION, ...inheritSettings(properties, account), ...(await mountCopies(request))]
+  // The unit's own memory limit comes last, and replaces the default one.
+  const settings = [
+    ...ISOLATION,
+    ...BACKGROUND,
+    ...inheritSettings(properties, account),
+    ...(await mountCopies(request)),
+  ]
   const options = [...settings.map((line) => `--property=${line}`), ...environment.map((line) => `--setenv=${line}`)]
   const setpriv = [
     '/usr/bin/setpriv',

@@ -58,6 +58,28 @@ test('the command gets copies of the whole set, no network, and no access to the
   assert.match(await fleet.run('why pvc/isolated/wal'), 'a restore test last succeeded')
 })
 
+test('a backup and a restore test run in the background slice, and one that is killed fails and is removed', async () => {
+  await fleet.apply({
+    'greedy.service': { service: ['ExecStart=/bin/sleep infinity', 'StateDirectory=greedy', 'MemoryMax=32M'] },
+  })
+  const [machine = ''] = await fleet.activeOn('greedy.service')
+  await fleet.on(machine, 'echo saved >/var/lib/greedy/note')
+  const killRestic = `until pid=$(pgrep -f '^restic.* (backup|restore [0-9a-f]+) '); do sleep 0.05; done
+    cat /proc/$pid/oom_score_adj /proc/$pid/cgroup; kill -KILL $pid`
+  const expectKilled = async (command: string) => {
+    const [result, facts] = await Promise.all([fleet.attempt(command), fleet.on(machine, killRestic)])
+    assert.match(facts, /^1000\n[\s\S]*flotilla-background\.slice/)
+    assert.match(result.stderr, 'restic was killed', result.stdout + result.stderr)
+  }
+  await expectKilled('volume backup unit/greedy.service')
+  await fleet.backUp('unit/greedy.service')
+  await expectKilled('volume check unit/greedy.service')
+  const leak = 'cat /proc/self/cgroup; exec tail /dev/zero'
+  const { stdout } = await fail('unit/greedy.service', /exited with code/, leak)
+  assert.match(stdout, /flotilla-background\.slice/, stdout)
+  assert.is(await findLeftovers(machine), '')
+})
+
 test('a set is tested once on schedule, and a failure is reported and sent until a test succeeds', async () => {
   const receiver = await startReceiver()
   try {
