@@ -28,6 +28,7 @@ import { describeBackups } from '../daemons/backup-flags.ts'
 import { join } from '../daemons/join/join.ts'
 import { machineNameFor } from '../daemons/machine-name.ts'
 import { installedSchedule, prepareBackups, savedSetting } from './backups.ts'
+import { LEASE_SETTING, withFleetLease } from './fleet-lease.ts'
 import type { Labels } from './labels.ts'
 import { applySecureDefaults, labelMachine } from './machine-setup.ts'
 
@@ -59,9 +60,20 @@ const PRIVATE = 0o600
 /** Mutually exclusive, and only for etcd. */
 export const BOOTSTRAP_SETTINGS = ['FLOTILLA_CLUSTER_INIT', 'FLOTILLA_JOIN', 'FLOTILLA_DISCOVERY']
 
+interface LeaseChoice {
+  /** The user has chosen the lease, even if the settings omit it because it is the default. */
+  readonly hasOwnLease?: boolean
+}
+
 /** Enables and starts the API server and the controllers. */
-export async function installServer(settings: Settings, { print, signal }: InstallContext): Promise<void> {
+export async function installServer(
+  given: Settings,
+  { print, signal }: InstallContext,
+  { hasOwnLease = false }: LeaseChoice = {},
+): Promise<void> {
   requireHost()
+  const saved = (await readTextIfExists(settingsOf('server'))) ?? ''
+  const settings = hasOwnLease ? given : await withLeaseOfJoinedFleet(given, saved, { print, signal })
   const files = [...settings].flatMap(([name, value]) => (name === 'FLOTILLA_BACKUP_DIR' ? [] : value))
   const hidden = files.find((value) => /^\/(?:home|root|tmp|var\/tmp)\//.test(value))
   if (hidden !== undefined)
@@ -72,7 +84,6 @@ export async function installServer(settings: Settings, { print, signal }: Insta
     )
   const kubeconfig = joinPath(DATA_DIR, 'kubeconfig')
   const forControllers = joinPath(DATA_DIR, 'controllers.kubeconfig')
-  const saved = (await readTextIfExists(settingsOf('server'))) ?? ''
   const backups = installedSchedule(saved, settings, DATA_DIR)
   const hasNewSandbox = await prepareBackups(backups, DATA_DIR)
   if (hasNewSandbox) await systemctl('daemon-reload')
@@ -91,11 +102,17 @@ export async function installServer(settings: Settings, { print, signal }: Insta
   })
   await rm(joinPath(DATA_DIR, JOIN_REQUEST_FILE), { force: true })
   await moveMachine(previousAddress, await memberAddress(), print)
-  const lease = new Map([...settings].filter(([name]) => name === 'FLOTILLA_LEASE_DURATION'))
+  const lease = new Map([...settings].filter(([name]) => name === LEASE_SETTING))
   await install('controllers', { settings: lease }, print)
   if (backups) await print(describeBackups(backups, DATA_DIR))
   await print(`ready: kubeconfig ${kubeconfig}`, 'ready')
   await print('next: run "flotilla token create" to get the command that joins a machine to this fleet', 'next')
+}
+
+async function withLeaseOfJoinedFleet(settings: Settings, saved: string, context: InstallContext): Promise<Settings> {
+  const kubeconfig = settings.get('FLOTILLA_JOIN')
+  if (kubeconfig === undefined || !existsSync(kubeconfig) || (await isServiceInUse('server'))) return settings
+  return (await hasCustomUnitFile('server')) ? settings : withFleetLease(settings, { kubeconfig, saved }, context)
 }
 
 async function requestJoin(): Promise<void> {
@@ -134,16 +151,19 @@ async function moveMachine(
 const savedMachineAddress = async () =>
   savedSetting((await readTextIfExists(settingsOf('agent'))) ?? '', 'FLOTILLA_ADDRESS')
 
+async function isNewAgent(): Promise<boolean> {
+  return !existsSync(joinPath(DATA_DIR, 'agent')) && !(await hasCustomUnitFile('agent'))
+}
+
 /** A new machine with several interfaces uses the one through which it reaches the server, as etcd does. */
 async function withMachineAddress(settings: Settings): Promise<Settings> {
-  const isNew = !existsSync(joinPath(DATA_DIR, 'agent')) && !(await hasCustomUnitFile('agent'))
-  if (!isNew || (await savedMachineAddress()) !== undefined) return settings
+  if (!(await isNewAgent()) || (await savedMachineAddress()) !== undefined) return settings
   const address = await findSourceAddress(serverOf(loadKubeconfig(KUBECONFIG)).host)
   if (address === undefined || address === findExternalAddress()) return settings
   return new Map([['FLOTILLA_ADDRESS', address], ...settings])
 }
 
-interface Membership {
+interface Membership extends LeaseChoice {
   readonly invitation?: JoinCredentials
   /** The name to join with. */
   readonly name?: string | undefined
@@ -152,9 +172,9 @@ interface Membership {
 
 /** Enables and starts the agent. With an invitation, joins that fleet first. */
 export async function installAgent(
-  settings: Settings,
+  given: Settings,
   { print, signal }: InstallContext,
-  { invitation, name: joinName, labels = {} }: Membership = {},
+  { invitation, name: joinName, labels = {}, hasOwnLease = false }: Membership = {},
 ): Promise<void> {
   requireHost()
   const joined = invitation && (await join(invitation, { name: joinName, configDir: CONFIG_DIR }, print, signal))
@@ -162,6 +182,9 @@ export async function installAgent(
     throw new Error(
       'this host has not joined a fleet: run "flotilla token create" on a server, run the printed command here, then retry',
     )
+  const isJoining = joined?.hasChanged ? !(await hasCustomUnitFile('agent')) : await isNewAgent()
+  const service = { kubeconfig: KUBECONFIG, saved: (await readTextIfExists(settingsOf('agent'))) ?? '' }
+  const settings = isJoining && !hasOwnLease ? await withFleetLease(given, service, { print, signal }) : given
   await labelMachine(labels, { print, signal })
   if (joined?.hasChanged) await applySecureDefaults({ print, signal })
   // Only installed here; the agent starts the DNS service on demand.

@@ -39,14 +39,15 @@ export function addJoinCommand(program: Command, io: Io): void {
     .addOption(
       leaseDurationOption(
         'machine lease for this command and the service it starts; timeouts scale with it (2s to 5m)',
-      ),
+      ).default(DEFAULT_LEASE_DURATION_MS, "the fleet's"),
     )
     .option('--no-start', 'only fetch credentials (by default, root on a systemd host also starts the service)')
     .allowExcessArguments()
     .action((server, options, { args }) =>
       runLocalCommand(io, async (session) => {
         const url = server === '-' ? (await (await import('node:stream/consumers')).text(io.stdin)).trim() : server
-        await joinFleet([url, ...args.slice(1)], options, session)
+        const hasOwnLease = command.getOptionValueSource('leaseDuration') !== 'default'
+        await joinFleet([url, ...args.slice(1)], { ...options, hasOwnLease }, session)
       }),
     )
   withExamples(command, [
@@ -68,6 +69,7 @@ interface JoinFlags extends LeaseDurationFlag {
   readonly advertiseHost?: string
   readonly configDir: string
   readonly start: boolean
+  readonly hasOwnLease: boolean
 }
 
 async function joinFleet(
@@ -76,7 +78,7 @@ async function joinFleet(
   session: CommandContext,
 ): Promise<void> {
   const { token, caHash, server: asServer, name, advertiseHost, configDir, start, leaseDuration } = flags
-  const { address, label: labels } = flags
+  const { address, label: labels, hasOwnLease } = flags
   if (server !== undefined && isBootstrapUrl(server)) {
     if ([token, caHash, asServer, advertiseHost, extraArgument].some((given) => given !== undefined))
       throw new Error('a bootstrap URL is complete: remove --token, --ca-hash, --server and any further argument')
@@ -95,7 +97,7 @@ async function joinFleet(
   const settings = new Map<string, string>()
   if (leaseDuration !== DEFAULT_LEASE_DURATION_MS) settings.set('FLOTILLA_LEASE_DURATION', `${leaseDuration / 1_000}s`)
   if (address !== undefined) settings.set('FLOTILLA_ADDRESS', address)
-  if (starts && !invitation.asServer) return installAgent(settings, session, { invitation, name, labels })
+  if (starts && !invitation.asServer) return installAgent(settings, session, { invitation, name, labels, hasOwnLease })
   rejectAgentFlags(flags)
   const joined = await join(invitation, { name, configDir }, print, signal)
   const { kubeconfig } = joined
@@ -107,7 +109,7 @@ async function joinFleet(
   if (advertiseHost !== undefined) settings.set('FLOTILLA_ADVERTISE_HOST', advertiseHost)
   const { setAsideRemovedData } = await import('../../api-server/managed-etcd/removal.ts')
   await setAsideRemovedData(DATA_DIR)
-  await installServer(settings.set('FLOTILLA_STORE', 'etcd').set('FLOTILLA_JOIN', kubeconfig), session)
+  await installServer(settings.set('FLOTILLA_STORE', 'etcd').set('FLOTILLA_JOIN', kubeconfig), session, { hasOwnLease })
 }
 
 function rejectAgentFlags({ address, label }: JoinFlags): void {

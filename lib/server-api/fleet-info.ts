@@ -58,6 +58,8 @@ export interface MachineInfo {
 export interface FleetInfo {
   /** A newer server also lists names that this release does not know. */
   readonly features: readonly string[]
+  /** The server's `--lease-duration`, which hosts take when they join. Servers up to 0.5.0 omit it. */
+  readonly leaseDurationSeconds?: number
   /** Sorted by name. */
   readonly machines: readonly MachineInfo[]
   /** With only the annotations that mark the default class, and name the ACME directory and the DNS zones. */

@@ -18,6 +18,11 @@ export function configureTimeouts(leaseDurationMs: number): void {
   processLeaseMs = leaseDurationMs
 }
 
+/** The lease that this process was configured with. A server's is the fleet's. */
+export function processLeaseDurationMs(): number {
+  return processLeaseMs
+}
+
 /**
  * Stretches `baseMs` by the lease; a short lease never shortens it. Call it where the timeout is used, not at module
  * load, and only for our own limits: a timeout that a user specified (a probe's, a grace period) is taken literally.

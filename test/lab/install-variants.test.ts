@@ -39,7 +39,7 @@ test('installation errors name the next step', async () => {
   const taken = /cannot listen on 0\.0\.0\.0:6443: .*--listen HOST:PORT/
   assert.match(await refused('first', 'flotilla install server'), taken)
   assert.is(await on('first', 'systemctl is-enabled flotilla-server || true'), 'disabled')
-  await on('first', 'systemctl stop other && flotilla install server')
+  await on('first', 'systemctl stop other && flotilla install server --lease-duration 20s')
   const output = await refused('first', 'flotilla install server --cluster-init')
   assert.match(output, /in its embedded store: stop it, migrate with "flotilla backup/)
 })
@@ -71,8 +71,13 @@ test('a service file of an earlier release is left as it is', async () => {
   assert.is(await pid(), before)
 })
 
-test('removal stops units and keeps the data; a purge deletes it', async () => {
+test('a machine that joins takes the lease of the fleet', async () => {
   await on('first', await tokenLine())
+  const lease = 'flotilla get leases -n flotilla-machines first -o jsonpath={.spec.leaseDurationSeconds}'
+  assert.is(await on('first', lease), '20')
+})
+
+test('removal stops units and keeps the data; a purge deletes it', async () => {
   await on('first', 'flotilla apply -f /usr/lib/flotilla/manifests/quickstart/web.yaml')
   const state = () => on('first', 'systemctl is-active web flotilla-server || true')
   await until(async () => (await state()) === 'active\nactive', { what: 'the unit to run', timeoutMs: 30_000 })

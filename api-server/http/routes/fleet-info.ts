@@ -10,6 +10,7 @@ import {
   SERVER_FEATURES,
 } from '../../../lib/server-api/fleet-info.ts'
 import { toMachineInfo, toPublicClass } from '../../../lib/server-api/public-facts.ts'
+import { processLeaseDurationMs } from '../../../lib/time/timeouts.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
@@ -41,6 +42,7 @@ export async function fleetInfoRoutes(app: FastifyInstance, { registry, access }
     serve: (_request, reply) => {
       const info: FleetInfo = {
         features: SERVER_FEATURES,
+        leaseDurationSeconds: processLeaseDurationMs() / 1_000,
         machines: [...registry.feed.cache(Machine).entries.from('', '')].map(describeMachine),
         ingressClasses: (objects.list(IngressClass) as ingress.IngressClass[]).map(toPublicClass),
       }

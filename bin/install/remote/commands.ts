@@ -85,7 +85,7 @@ function withSetupOptions(command: Command): Command {
     )
     .option(
       '--lease-duration <duration>',
-      'machine lease of the hosts that join, 2s to 5m (default: 8s, or that of a fleet from "machine init")',
+      'machine lease of the hosts that join, 2s to 5m (default: that of the fleet, or 8s for a new one)',
       parseLeaseDuration,
     )
     .option('--package <file>', 'the .deb, once per architecture (default: those in dist/package)', repeatable)
