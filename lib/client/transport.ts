@@ -1,7 +1,7 @@
 /** HTTP requests to the API server: deadlines, connection reuse, and error responses as `ApiError`. */
 import type { Duplex } from 'node:stream'
 import { type Dispatcher, request as send } from 'undici'
-import { withDeadline } from '../time/deadline.ts'
+import { withDeadline, withResponseDeadline } from '../time/deadline.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { ApiError, isAuthenticationFailure, rethrowAsRequestFailure } from './api-error.ts'
 import type { Access, Credentials } from './credentials.ts'
@@ -114,7 +114,7 @@ export function createTransport(
     }
   })
   const exchange: Transport['exchange'] = (method, path, options = {}) =>
-    withDeadline(options.signal, options.timeoutMs ?? timeoutMs, async (signal) => {
+    withResponseDeadline(options.signal, options.timeoutMs ?? timeoutMs, async (signal) => {
       try {
         return await attempt(method, path, options, signal)
       } catch (error) {

@@ -14,9 +14,33 @@ export class DeadlineError extends Error {
  * Runs `fn` with a signal that fires after `timeoutMs` or when `signal` does, and settles no later than that even when
  * `fn` ignores its signal. Rejects with `DeadlineError`, with `signal.reason`, or with what `fn` throws.
  */
-export async function withDeadline<T>(
+export function withDeadline<T>(
   signal: AbortSignal | undefined,
   timeoutMs: number,
+  fn: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  return runUntilTimeout(signal, { timeoutMs, steps: 1 }, fn)
+}
+
+/** A TLS handshake and a request together need fewer iterations of the event loop than this. */
+const RESPONSE_STEPS = 16
+
+/**
+ * Like `withDeadline`, for a timeout that judges a peer. Most of the time in which this process is stalled does not
+ * count: an overdue timer would otherwise fire before the request is sent, or before a response that has arrived is read.
+ */
+export function withResponseDeadline<T>(
+  signal: AbortSignal | undefined,
+  timeoutMs: number,
+  fn: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  return runUntilTimeout(signal, { timeoutMs, steps: RESPONSE_STEPS }, fn)
+}
+
+/** The timeout passes in equal steps, one after another, so a stall of any length uses up only one of them. */
+async function runUntilTimeout<T>(
+  signal: AbortSignal | undefined,
+  { timeoutMs, steps }: { readonly timeoutMs: number; readonly steps: number },
   fn: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   signal?.throwIfAborted()
@@ -27,7 +51,14 @@ export async function withDeadline<T>(
     giveUp(reason)
   }
   const cancel = () => abort(signal?.reason)
-  const timer = setTimeout(() => abort(new DeadlineError(timeoutMs)), timeoutMs)
+  const stepMs = Math.ceil(timeoutMs / steps)
+  let remainingMs = timeoutMs
+  const onStep = (): void => {
+    remainingMs -= stepMs
+    if (remainingMs > 0) timer = setTimeout(onStep, Math.min(stepMs, remainingMs))
+    else abort(new DeadlineError(timeoutMs))
+  }
+  let timer = setTimeout(onStep, stepMs)
   signal?.addEventListener('abort', cancel)
   try {
     return await new Promise<T>((resolve, reject) => {

@@ -26,7 +26,7 @@ interface HeartbeatOptions {
 }
 
 const RENEWALS_PER_LEASE = 4
-/** An eighth of the lease, which leaves time to try another server before exclusive units are stopped. */
+/** With a long lease, a renewal times out after an eighth of it. */
 const TIMEOUT_MS = 1_000
 /** With a long lease, a failed renewal is retried before the next one is due. */
 const RETRY_MS = 2_000
@@ -61,7 +61,7 @@ async function runHeartbeat(options: HeartbeatOptions, signal: AbortSignal): Pro
       options.onOutcome?.(error)
     }
     // The interval includes the duration of the request.
-    const intervalMs = failures > 0 ? Math.min(everyMs, RETRY_MS) : everyMs
+    const intervalMs = failures > 0 ? retryIntervalMs(options) : everyMs
     if (!(await sleep(systemClock, Math.max(0, intervalMs - (performance.now() - beganMs)), signal))) return
   } while (!signal.aborted)
 }
@@ -84,14 +84,26 @@ function failureLogger(log: Logger): (error: unknown, failures: number) => void 
  */
 async function probeServer(options: HeartbeatOptions, failures: number, signal: AbortSignal): Promise<void> {
   const call = requestOptions(options, signal)
-  const timeoutMs = call.timeoutMs * Math.min(failures + 1, MAX_PROBE_FACTOR)
+  const timeoutMs = baseTimeoutMs(options) * Math.min(failures + 1, MAX_PROBE_FACTOR)
   await options.client.get(Lease, options.machineName, { ...call, timeoutMs }).catch((error: unknown) => {
     if (!isApiError(error)) throw error
   })
 }
 
-function requestOptions({ leaseDurationMs }: HeartbeatOptions, signal: AbortSignal) {
-  const timeoutMs = Math.min(scaledTimeout(TIMEOUT_MS, leaseDurationMs), leaseDurationMs / RENEWALS_PER_LEASE)
+function baseTimeoutMs({ leaseDurationMs }: HeartbeatOptions): number {
+  return Math.min(scaledTimeout(TIMEOUT_MS, leaseDurationMs), leaseDurationMs / RENEWALS_PER_LEASE)
+}
+
+function retryIntervalMs({ leaseDurationMs }: HeartbeatOptions): number {
+  return Math.min(leaseDurationMs / RENEWALS_PER_LEASE, RETRY_MS)
+}
+
+/**
+ * A timeout closes the connection, so a request is not aborted before its retry is due. That still leaves a quarter of
+ * the lease to reach another server before exclusive units are stopped.
+ */
+function requestOptions(options: HeartbeatOptions, signal: AbortSignal) {
+  const timeoutMs = Math.max(baseTimeoutMs(options), retryIntervalMs(options))
   return { namespace: MACHINE_LEASES, timeoutMs, signal }
 }
 

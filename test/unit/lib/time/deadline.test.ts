@@ -1,6 +1,7 @@
+import { setImmediate } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { DeadlineError, withDeadline } from '../../../../lib/time/deadline.ts'
+import { DeadlineError, withDeadline, withResponseDeadline } from '../../../../lib/time/deadline.ts'
 
 const test = suite('withDeadline')
 const never = () => new Promise<never>(() => {})
@@ -52,6 +53,20 @@ test('leaves no listener on the parent signal', async () => {
   await withDeadline(counted, 1_000, async () => 1)
   await rejection(withDeadline(counted, 1_000, () => Promise.reject(new Error('no'))))
   assert.is(listeners, 0)
+})
+
+test('a response deadline does not count a stall of this process', async () => {
+  const respondAfterStall = async (): Promise<string> => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60)
+    for (let iteration = 0; iteration < 4; iteration++) await setImmediate()
+    return 'response'
+  }
+  assert.instance(await rejection(withDeadline(undefined, 30, respondAfterStall)), DeadlineError)
+  assert.is(await withResponseDeadline(undefined, 30, respondAfterStall), 'response')
+})
+
+test('a response deadline expires if the peer is silent', async () => {
+  assert.instance(await rejection(withResponseDeadline(undefined, 30, never)), DeadlineError)
 })
 
 test.run()

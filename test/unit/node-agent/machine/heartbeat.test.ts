@@ -55,7 +55,7 @@ test('an error response proves that the server is reachable', async () => {
   assert.equal(calls.slice(0, 4), ['patch', 'get', 'patch', 'create'])
 })
 
-test('the timeout of a renewal grows with the lease', async () => {
+test('the timeout of a renewal grows with the lease, and does not end before the retry is due', async () => {
   const timeouts: unknown[] = []
   for (const leaseDurationMs of [2_000, 8_000, 120_000]) {
     const stop = new AbortController()
@@ -66,7 +66,7 @@ test('the timeout of a renewal grows with the lease', async () => {
     const client = { patch } as unknown as ApiClient
     await heartbeat({ client, machineName: 'm1', leaseDurationMs, log: pino({ level: 'silent' }) }).start(stop.signal)
   }
-  assert.equal(timeouts, [500, 1_000, 15_000])
+  assert.equal(timeouts, [500, 2_000, 15_000])
 })
 
 test('the read after a failure waits longer each time, up to a limit', async () => {
