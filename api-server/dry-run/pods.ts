@@ -9,6 +9,7 @@ import { type Deployment, type Pod, ReplicaSet } from '../../crds/kubernetes/ind
 import { podName } from '../../lib/workloads/draining-pods.ts'
 import { controllerUid, ownerReference } from '../../lib/workloads/owner-references.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
+import { isAbandoned } from '../../lib/workloads/replacement.ts'
 import { describeEffects, type Effect, effectOf, explainUnschedulable, listed } from './effects.ts'
 import type { StoreView } from './predictor.ts'
 import { type PlacementSimulator, storageIn } from './simulator.ts'
@@ -130,5 +131,6 @@ function setsOf({ metadata }: Readonly<ApiObject>, store: StoreView): Readonly<A
 
 function podsOf({ metadata }: Readonly<ApiObject>, places: PlacementSimulator, store: StoreView): Readonly<Pod>[] {
   const owned = metadata.uid === undefined ? [] : places.ownedBy(metadata.uid)
-  return owned.map((stored) => store.read(stored) as unknown as Readonly<Pod>).filter(isActive)
+  const pods = owned.map((stored) => store.read(stored) as unknown as Readonly<Pod>)
+  return pods.filter((pod) => isActive(pod) && !isAbandoned(pod))
 }

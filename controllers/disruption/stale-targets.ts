@@ -1,6 +1,7 @@
 /**
  * Clears the DisruptionTarget condition of a pod that was not deleted after all, for example because the leader crashed
- * between its two writes. Otherwise a Job would ignore a later failure of the pod itself.
+ * between its two writes. Otherwise a Job would ignore a later failure of the pod itself. For a displaced pod that is
+ * ready again, this also ends a replacement that does not become available.
  */
 import { Pod } from '../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
@@ -10,7 +11,8 @@ import { type ControllerDeps, createController, DONE, type Reconcile } from '../
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { clearDisruptionTarget, findDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
-import { isActive } from '../../lib/workloads/pod-state.ts'
+import { isActive, isReady } from '../../lib/workloads/pod-state.ts'
+import { isDisplaced } from '../../lib/workloads/replacement.ts'
 import { withWatches } from '../workloads/shared/controller.ts'
 import { watch } from '../workloads/shared/dependents.ts'
 
@@ -46,6 +48,7 @@ export function createStaleTargetCleaner({ client, pods, log, clock = systemCloc
 /** The agent terminates a pod without deleting it, so its condition is never stale. */
 function awaitsDeletion(pod: Readonly<Pod> | undefined): pod is Readonly<Pod> {
   if (pod === undefined || !isActive(pod)) return false
+  if (isDisplaced(pod) && !isReady(pod)) return false
   const condition = findDisruptionTarget(pod.status)
   return condition !== undefined && condition.reason !== 'TerminationByKubelet'
 }

@@ -34,8 +34,9 @@ import { machinesOfUnit, setNotActive } from '../../lib/workloads/unit-state.ts'
 import { createEvictionLimiter } from './eviction-limiter.ts'
 import { createFaultPlanner, type FaultSources, type LifecycleActions } from './faults/index.ts'
 import { createLeaseMonitor, type LeaseMonitor } from './lease-monitor.ts'
+import { mayRunTwice } from './overlap.ts'
 import { type Action, LEASE_EXPIRED, type LeaseVerdict, plan, planFinalizer, READY, UNIQUE } from './plan.ts'
-import { applyToPod, planPods } from './pods.ts'
+import { applyToPod, type PodAction, planPods } from './pods.ts'
 import { type SchedulableMachines, schedulableMachines } from './schedulable.ts'
 
 export interface LifecycleOptions extends ControllerDeps, Pick<FaultSources, 'claims' | 'volumes' | 'deployments'> {
@@ -54,8 +55,8 @@ const WRITES_AT_ONCE = 16
 const CHECKS_PER_LEASE = 32
 /** Machines may have shorter leases than this process was configured with. */
 const MAX_INTERVAL_MS = 1_000
-/** An upgrade restarts the agent while the workloads keep running, which can take longer than a lease on a slow host. */
-const UPGRADE_SILENCE_MS = 60_000
+/** The start of an agent, after a join or an upgrade, can take longer than a lease on a slow host. */
+const AGENT_START_MS = 60_000
 
 export interface MachineLifecycle extends Runnable {
   /** The machines as the scheduler must see them; kept current while this runs. */
@@ -73,6 +74,7 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
       : Math.min(leaseDurationMs / CHECKS_PER_LEASE, MAX_INTERVAL_MS)
   const limiter = createEvictionLimiter(options.events)
   const planFaults = createFaultPlanner(options, clock)
+  const mayOverlap = (pod: Readonly<Pod>): boolean => mayRunTwice(pod, options)
   const evaluate = (): LifecycleActions => {
     const nowMs = clock.monotonicMs()
     const inUse = new Set([...units.groups(machinesOfUnit).keys(), ...pods.groups(machineOfPod).keys()].filter(Boolean))
@@ -87,11 +89,11 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
       ...units.inGroup(finalizerGroup, OUTDATED),
     ])
     const affectedPods = affected.flatMap((name) => pods.inGroup(machineOfPod, name))
-    const observed = { ...known, pods: affectedPods, nowMs: clock.now().getTime() }
+    const observed = { ...known, pods: affectedPods, mayRunTwice: mayOverlap, nowMs: clock.now().getTime() }
     const unlimited = planPods(observed)
     const throttled = limiter.throttle({
       machines: known.machines,
-      due: new Set(unlimited.flatMap((action) => (action.do === 'replace' && action.pod.spec.nodeName) || [])),
+      due: new Set(unlimited.flatMap((action) => (isEviction(action) && action.pod.spec.nodeName) || [])),
       hasMissedRenewals: (machine) => leaseMonitor.hasMissedRenewals(machine, nowMs),
       leaseMsOf: leaseMonitor.leaseMsOf,
       nowMs,
@@ -135,6 +137,8 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
 
 const RETRY = { firstMs: 50, maxMs: 1_000 }
 
+const isEviction = (action: PodAction): boolean => action.do === 'replace' || action.do === 'displace'
+
 const OUTDATED = 'outdated finalizer'
 const finalizerGroup = (unit: Readonly<Unit>) => planFinalizer(unit) && OUTDATED
 
@@ -169,7 +173,7 @@ function observe({ machines, leases }: LifecycleOptions, clock: Clock, leaseDura
 }
 
 async function confirm(
-  { client }: LifecycleOptions,
+  { client, machines }: LifecycleOptions,
   leaseMonitor: LeaseMonitor,
   clock: Clock,
   signal: AbortSignal,
@@ -181,7 +185,12 @@ async function confirm(
   ])
   for (const lease of leases.items) observeLease(leaseMonitor, lease, clock)
   const hosts = upgrades?.items.flatMap(({ status }) => status?.hosts ?? []) ?? []
-  for (const { name, phase } of hosts) if (phase === 'Installing') leaseMonitor.allowSilence(name, UPGRADE_SILENCE_MS)
+  for (const { name, phase } of hosts) if (phase === 'Installing') leaseMonitor.allowSilence(name, AGENT_START_MS)
+  const withLease = new Set(leases.items.map(({ metadata }) => metadata.name))
+  for (const { metadata, status } of machines.list()) {
+    const isJoining = !withLease.has(metadata.name) && findCondition(status?.conditions, READY) === undefined
+    if (isJoining) leaseMonitor.allowSilence(metadata.name, AGENT_START_MS)
+  }
 }
 
 function observeLease(leaseMonitor: LeaseMonitor, { metadata, spec }: Readonly<Lease>, clock: Clock): void {

@@ -1,7 +1,8 @@
 /**
  * Plans the response to lost and deleted machines for pods. A pod with a controller is deleted gracefully and replaced;
- * its object remains until the machine returns and stops it. A pod without a controller stays. So does a StatefulSet's
- * pod, because it may still be running and no second pod may have its name.
+ * its object remains until the machine returns and stops it. A deletion cannot be undone, so a pod that may run twice is
+ * only displaced at first. A pod without a controller stays. So does a StatefulSet's pod, because it may still be
+ * running and no second pod may have its name.
  */
 import { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
@@ -13,8 +14,10 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import { mayFailOver } from '../../lib/workloads/compose-failover.ts'
+import { withDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
 import { controllerKind } from '../../lib/workloads/owner-references.ts'
 import { isActive, isOnLostMachine, isReady, isTerminal } from '../../lib/workloads/pod-state.ts'
+import { isAbandoned } from '../../lib/workloads/replacement.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { type Tolerations, toleratedSeconds } from '../scheduler/rules/taints.ts'
 import { isMarkedUnknown, type LeaseVerdict, READY } from './plan.ts'
@@ -25,6 +28,8 @@ export interface ObservedPods {
   readonly verdict: LeaseVerdict
   /** Lost machines whose pods may not be evicted yet; see `eviction-limiter.ts`. */
   readonly throttled?: ReadonlySet<string>
+  /** Whether the pod may run beside its replacement. By default, none may. */
+  readonly mayRunTwice?: (pod: Readonly<Pod>) => boolean
   readonly nowMs: number
 }
 
@@ -32,9 +37,9 @@ export interface PodAction {
   /**
    * `doubt`: the pod stays and its state is unknown. `replace`: it is deleted gracefully. `remove`: it is
    * force-deleted, because its machine cannot confirm the deletion. `unblock`: it stays, but no longer delays the
-   * foreground deletion of its owner.
+   * foreground deletion of its owner. `displace`: its controller replaces it first, and then deletes it.
    */
-  readonly do: 'doubt' | 'replace' | 'remove' | 'unblock'
+  readonly do: 'doubt' | 'displace' | 'replace' | 'remove' | 'unblock'
   readonly pod: Readonly<Pod>
   readonly reason: string
   /** Set if the machine is not lost. Its agent then keeps reporting the pod's readiness. */
@@ -46,8 +51,11 @@ export interface PodAction {
  */
 export const UNREACHABLE = { key: 'node.kubernetes.io/unreachable', effect: 'NoExecute' } as const
 const LOST = 'NodeLost'
+/** A displaced pod that has no available replacement by then is deleted. Kubernetes waits as long before it evicts. */
+const MAX_DISPLACED_MS = 300_000
 
-export function planPods({ machines, pods, verdict, throttled, nowMs }: ObservedPods): PodAction[] {
+export function planPods(observed: ObservedPods): PodAction[] {
+  const { machines, pods, verdict } = observed
   const known = new Map(machines.map((machine) => [machine.metadata.name, machine]))
   return pods.flatMap((pod): PodAction[] => {
     const name = pod.spec.nodeName
@@ -55,7 +63,7 @@ export function planPods({ machines, pods, verdict, throttled, nowMs }: Observed
     const machine = known.get(name)
     if (machine === undefined) return remove(pod, `machine ${name} does not exist`)
     // Only after the informer shows Ready=Unknown, so that the replacement is not scheduled to the same machine.
-    return verdict.isReliable && isMarkedUnknown(machine) ? lose(pod, machine, !throttled?.has(name), nowMs) : []
+    return verdict.isReliable && isMarkedUnknown(machine) ? lose(pod, machine, observed) : []
   })
 }
 
@@ -65,15 +73,23 @@ function remove(pod: Readonly<Pod>, reason: string): PodAction[] {
   return isDeletionRequested ? [] : [{ do: 'remove', pod, reason }]
 }
 
-function lose(pod: Readonly<Pod>, machine: Readonly<Machine>, mayEvict: boolean, nowMs: number): PodAction[] {
+function lose(pod: Readonly<Pod>, machine: Readonly<Machine>, observed: ObservedPods): PodAction[] {
+  const { throttled, mayRunTwice, nowMs } = observed
   const reason = `machine ${machine.metadata.name} is lost: its lease ran out`
   if (pod.metadata.deletionTimestamp) return loseTerminating(pod, reason)
   if (!isActive(pod)) return []
   const lostAtMs = Date.parse(findCondition(machine.status?.conditions, READY)?.lastTransitionTime ?? '')
   const staysMs = toleratedSeconds(pod.spec.tolerations as Tolerations, UNREACHABLE) * 1_000
   const isReplaceable = ![undefined, 'StatefulSet'].includes(controllerKind(pod)) && !isMirror(pod)
-  if (mayEvict && isReplaceable && nowMs >= lostAtMs + staysMs) return [{ do: 'replace', pod, reason }]
-  return pod.status?.reason === LOST && !isReady(pod) ? [] : [{ do: 'doubt', pod, reason }]
+  const overdueMs = nowMs - lostAtMs - staysMs
+  if (isReplaceable && overdueMs >= 0 && !throttled?.has(machine.metadata.name)) {
+    const hasStarted = pod.status?.podIP !== undefined && pod.status.phase !== 'Pending'
+    const mayServeAgain = hasStarted && overdueMs < MAX_DISPLACED_MS && mayRunTwice?.(pod)
+    if (!mayServeAgain) return [{ do: 'replace', pod, reason }]
+    return isAbandoned(pod) ? [] : [{ do: 'displace', pod, reason }]
+  }
+  const isMarked = isAbandoned(pod) || (pod.status?.reason === LOST && !isReady(pod))
+  return isMarked ? [] : [{ do: 'doubt', pod, reason }]
 }
 
 /** The deletion may have begun before the machine was found lost. */
@@ -115,9 +131,14 @@ export function applyToPod(
       await client.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal })
       return
     }
-    if (action.do === 'remove')
+    const eviction = { reason: 'DeletionByTaintManager', message } as const
+    if (action.do === 'displace') {
+      const status = withDisruptionTarget({ conditions, phase: 'Unknown' }, eviction, now)
+      const body = { metadata: { resourceVersion }, status }
+      await client.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal })
+    } else if (action.do === 'remove')
       await deleteDisruptedPod(client, pod, { reason: 'DeletionByPodGC', message }, { graceSeconds: 0, now, signal })
-    else await deleteDisruptedPod(client, pod, { reason: 'DeletionByTaintManager', message }, { now, signal })
+    else await deleteDisruptedPod(client, pod, eviction, { now, signal })
     events.record(pod, { type: 'Warning', reason: action.eventReason ?? LOST, message })
   })
 }

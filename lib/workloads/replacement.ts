@@ -1,9 +1,31 @@
-/** Lets a drain start the replacement of a pod before the pod stops. */
+/** Lets the replacement of a pod start before the pod stops: in a drain, and after the loss of its machine. */
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { findDisruptionTarget } from './disruption-target.ts'
+import { controllerKind } from './owner-references.ts'
+import { isActive, isOnLostMachine } from './pod-state.ts'
 
 /** On a pod, if `true`: its ReplicaSet creates another pod, and deletes this one when that is available. */
 export const REPLACE_ANNOTATION = 'flotilla.dev/replace'
 
 export function awaitsReplacement({ metadata }: Readonly<Pod>): boolean {
   return metadata.annotations?.[REPLACE_ANNOTATION] === 'true'
+}
+
+/** The pod is one of several that are interchangeable. */
+export function isReplica(pod: Readonly<Pod>): boolean {
+  const kind = controllerKind(pod)
+  return kind === 'ReplicaSet' || kind === 'ReplicationController'
+}
+
+/**
+ * The replica was evicted from a lost machine but not deleted, so that it can serve again if the machine returns. Its
+ * controller replaces it, and deletes it when the replacement is available.
+ */
+export function isDisplaced(pod: Readonly<Pod>): boolean {
+  return findDisruptionTarget(pod.status)?.reason === 'DeletionByTaintManager' && isActive(pod) && isReplica(pod)
+}
+
+/** The machine of a displaced pod is still lost. Like a terminating pod, it must not delay its replacement. */
+export function isAbandoned(pod: Readonly<Pod>): boolean {
+  return isOnLostMachine(pod) && isDisplaced(pod)
 }

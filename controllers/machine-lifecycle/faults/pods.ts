@@ -3,6 +3,7 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 import { controllerKind } from '../../../lib/workloads/owner-references.ts'
 import { hasLostContainers, isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isReplica } from '../../../lib/workloads/replacement.ts'
 import { type Tolerations, toleratedSeconds } from '../../scheduler/rules/taints.ts'
 import { UNREACHABLE } from '../pods.ts'
 
@@ -39,8 +40,7 @@ export function planPod(pod: Readonly<Pod>, context: PodContext): PodRemedy | un
   const kind = controllerKind(pod)
   if (kind === undefined || kind === 'DaemonSet' || isMirror(pod) || usesLocalData(pod, context)) return undefined
   const { creationTimestamp, deletionTimestamp, deletionGracePeriodSeconds = 0 } = pod.metadata
-  const isReplica = kind === 'ReplicaSet' || kind === 'ReplicationController'
-  const mayOverlap = isReplica && !context.isRecreated(pod) && !usesExclusiveClaim(pod, context)
+  const mayOverlap = isReplica(pod) && !context.isRecreated(pod) && !usesExclusiveClaim(pod, context)
   if (deletionTimestamp) {
     if (!mayOverlap || !deletionGracePeriodSeconds) return undefined
     return { do: 'remove', afterMs: deletionGracePeriodSeconds * 1_000 + FAULT_GRACE_MS }

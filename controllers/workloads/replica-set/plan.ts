@@ -6,7 +6,7 @@ import { errorMessage } from '../../../lib/util/errors.ts'
 import { countCompleted, hasExitedByItself, listExits, recordExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import type { FindMachine } from '../../../lib/workloads/reachability.ts'
-import { awaitsReplacement, REPLACE_ANNOTATION } from '../../../lib/workloads/replacement.ts'
+import { awaitsReplacement, isAbandoned, isDisplaced, REPLACE_ANNOTATION } from '../../../lib/workloads/replacement.ts'
 import { finishedAt, isAvailableFor, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
 
@@ -35,7 +35,7 @@ export function plan(
   findMachine?: FindMachine,
 ): Plan {
   const { staying, outgoing, replaced } = classifyActive(set, pods.filter(isActive), nowMs)
-  const active = [...staying, ...outgoing]
+  const active = [...staying, ...outgoing.filter((pod) => !isAbandoned(pod))]
   const { replicas = 1, template } = set.spec
   // A replica that has exited by itself keeps its place, and is the first to go in a scale-down.
   const exits = listExits(set, pods).slice(0, Math.max(0, replicas - staying.length))
@@ -79,18 +79,34 @@ interface ActivePods {
 }
 
 function classifyActive(set: Readonly<PodSet>, active: readonly Readonly<Pod>[], nowMs: number): ActivePods {
-  const { spec } = set
-  const marked = active.filter(awaitsReplacement)
-  // A mark that every new pod inherits would create pods without end.
-  const isInherited = spec.template?.metadata?.annotations?.[REPLACE_ANNOTATION] !== undefined
-  if (marked.length === 0 || isInherited) return { staying: active, outgoing: [], replaced: [] }
-  const staying = active.filter((pod) => !awaitsReplacement(pod))
+  const { spec, status } = set
+  const leaving = findLeaving(set, active)
+  if (leaving.size === 0) return { staying: active, outgoing: [], replaced: [] }
+  const staying = active.filter((pod) => !leaving.has(pod))
   const available = staying.filter((pod) => isAvailableFor(pod, spec, nowMs))
   const { replicas = 1 } = spec
   // Exited replicas need no substitute, but a replacement that has exited must not end the service.
   const running = Math.max(Math.min(replicas, 1), replicas - listExits(set).length)
   const needed = Math.max(0, running - available.length)
-  return { staying, outgoing: marked.slice(0, needed), replaced: marked.slice(needed) }
+  // A pod that is not deleted counts toward a quota, which may be why its replacement cannot be created.
+  const cannotCreate = status?.conditions?.some(({ type }) => type === REPLICA_FAILURE) ?? false
+  const useful = [...leaving].filter((pod) => !(cannotCreate && isAbandoned(pod)))
+  const outgoing = useful.sort((a, b) => Number(isPodAvailable(b)) - Number(isPodAvailable(a))).slice(0, needed)
+  return { staying, outgoing, replaced: [...leaving].filter((pod) => !outgoing.includes(pod)) }
+}
+
+/** A displaced pod that is available again stays if no replacement has a machine, which it may itself prevent. */
+function findLeaving({ spec }: Readonly<PodSet>, active: readonly Readonly<Pod>[]): ReadonlySet<Readonly<Pod>> {
+  // A mark that every new pod inherits would create pods without end.
+  const isInherited = spec.template?.metadata?.annotations?.[REPLACE_ANNOTATION] !== undefined
+  const isDrained = (pod: Readonly<Pod>): boolean => !isInherited && awaitsReplacement(pod)
+  const leaving = new Set(active.filter((pod) => isDrained(pod) || isDisplaced(pod)))
+  if (leaving.size === 0) return leaving
+  const placed = active.filter((pod) => !leaving.has(pod) && pod.spec.nodeName)
+  const vacancies = Math.max(0, (spec.replicas ?? 1) - placed.length)
+  const recovered = [...leaving].filter((pod) => !isDrained(pod) && isPodAvailable(pod))
+  for (const pod of recovered.slice(0, vacancies)) leaving.delete(pod)
+  return leaving
 }
 
 /** Whether `next` only reports progress toward a size that has not been reached. */

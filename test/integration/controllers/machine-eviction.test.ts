@@ -2,6 +2,7 @@
 /** Eviction of pods from unresponsive and tainted machines. The machines are simulated. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { isMarkedUnknown } from '../../../controllers/machine-lifecycle/plan.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Deployment, Event, Lease, Machine, Pod, Upgrade } from '../../../crds/index.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
@@ -131,6 +132,17 @@ test('a machine that is installing an upgrade is not lost together with another 
   const isReady = async (name: string) => isMachineReady(await admin.get(Machine, name))
   await until(async () => !(await isReady('staged')), { what: 'the loss of the later lease', timeoutMs: 30_000 })
   assert.is(await isReady('installing'), true)
+})
+
+test('a machine that is joining has longer than a lease to start its agent', async () => {
+  const { admin } = product
+  await registerSimulatedMachine(admin, 'renewing', { rack: 'c' })
+  await using _heartbeats = renewLeases(admin, LEASE_MS, 'renewing')
+  for (const name of ['joining', 'started']) await admin.create(Machine, { metadata: { name } })
+  await reportReady('started')
+  const isLost = async (name: string) => isMarkedUnknown(await admin.get(Machine, name))
+  await until(() => isLost('started'), { what: 'the loss of the later machine', timeoutMs: 30_000 })
+  assert.is(await isLost('joining'), false)
 })
 
 test.run()

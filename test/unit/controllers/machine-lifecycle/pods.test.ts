@@ -17,6 +17,10 @@ const MEMBER = { ownerReferences: OWNED.ownerReferences.map((owner) => ({ ...own
 const GOING = { ...OWNED, deletionTimestamp: '2026-01-01T00:00:00Z' }
 const COMPOSED = { ...GOING, labels: { [MANAGED_BY_LABEL]: MANAGED_BY } }
 const LOST = { conditions: [{ type: 'Ready', status: 'False', reason: 'NodeLost' }] }
+const DISPLACED = {
+  conditions: [...LOST.conditions, { type: 'DisruptionTarget', status: 'True', reason: 'DeletionByTaintManager' }],
+}
+const mayRunTwice = (): boolean => true
 const WRITER = {
   containers: [{ name: 'db', volumeMounts: [{ name: 'data', mountPath: '/data' }] }],
   volumes: [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }],
@@ -37,7 +41,7 @@ function pod({ metadata = OWNED, spec, status, ready = 'True' }: Facts = {}): Po
     kind: 'Pod',
     metadata: { name: 'web', namespace: 'default', ...metadata },
     spec: { nodeName: 'm1', containers: [], ...spec },
-    status: { phase: 'Running', conditions, ...status },
+    status: { phase: 'Running', podIP: '10.244.0.2', conditions, ...status },
   } as unknown as Pod
 }
 
@@ -54,6 +58,22 @@ const rows: readonly Row[] = [
   { title: 'stays until its machine is marked as lost', machines: [machine('m1')], expect: '' },
   { title: 'stays if no machine renews', trusted: false, expect: '' },
   { title: 'is replaced if a controller owns it', expect: 'replace' },
+  { title: 'is displaced if it may run twice', mayRunTwice, expect: 'displace' },
+  { title: 'is displaced once', pod: pod({ status: DISPLACED }), mayRunTwice, expect: '' },
+  { title: 'is not displaced while eviction is suspended', throttled: new Set(['m1']), mayRunTwice, expect: 'doubt' },
+  {
+    title: 'is replaced if it never started',
+    pod: pod({ status: { phase: 'Pending' } }),
+    mayRunTwice,
+    expect: 'replace',
+  },
+  {
+    title: 'is replaced after five minutes of being displaced',
+    pod: pod({ status: DISPLACED }),
+    mayRunTwice,
+    nowMs: LOST_AT_MS + 300_000,
+    expect: 'replace',
+  },
   { title: 'stays if a StatefulSet owns it', pod: pod({ metadata: MEMBER }), expect: 'doubt' },
   { title: 'is marked as lost if already terminating', pod: pod({ metadata: GOING }), expect: 'doubt' },
   { title: 'is left alone if terminating and marked', pod: pod({ metadata: GOING, status: LOST }), expect: '' },
