@@ -73,8 +73,8 @@ test('a service file of an earlier release is left as it is', async () => {
 
 test('a machine that joins takes the lease of the fleet', async () => {
   await on('first', await tokenLine())
-  const lease = 'flotilla get leases -n flotilla-machines first -o jsonpath={.spec.leaseDurationSeconds}'
-  assert.is(await on('first', lease), '20')
+  const lease = JSON.parse(await on('first', 'flotilla get lease/first -n flotilla-machines -o json'))
+  assert.is(lease.spec.leaseDurationSeconds, 20)
 })
 
 test('removal stops units and keeps the data; a purge deletes it', async () => {
