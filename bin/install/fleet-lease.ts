@@ -3,8 +3,8 @@ import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../lib/time/tim
 import { errorMessage } from '../../lib/util/errors.ts'
 import { openPinnedApi } from '../cli/client/api.ts'
 import { readFleetInfo } from '../cli/client/fleet-info.ts'
+import type { CommandContext } from '../cli/client/session.ts'
 import { savedSetting } from './backups.ts'
-import type { InstallContext, Settings } from './install.ts'
 
 export const LEASE_SETTING = 'FLOTILLA_LEASE_DURATION'
 
@@ -20,10 +20,10 @@ interface JoiningService {
  * warning, because the host has joined.
  */
 export async function withFleetLease(
-  settings: Settings,
+  settings: ReadonlyMap<string, string>,
   { kubeconfig, saved }: JoiningService,
-  { print, signal }: InstallContext,
-): Promise<Settings> {
+  { print, signal }: Pick<CommandContext, 'print' | 'signal'>,
+): Promise<ReadonlyMap<string, string>> {
   if (settings.has(LEASE_SETTING) || savedSetting(saved, LEASE_SETTING) !== undefined) return settings
   try {
     const seconds = await readLeaseSeconds(kubeconfig, signal)
