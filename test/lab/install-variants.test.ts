@@ -72,6 +72,8 @@ test('a service file of an earlier release is left as it is', async () => {
 })
 
 test('a machine that joins takes the lease of the fleet', async () => {
+  // The fixture gives every host its own lease.
+  await on('first', 'rm /etc/flotilla/agent.env')
   await on('first', await tokenLine())
   const lease = JSON.parse(await on('first', 'flotilla get lease/first -n flotilla-machines -o json'))
   assert.is(lease.spec.leaseDurationSeconds, 20)
