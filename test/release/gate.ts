@@ -40,6 +40,7 @@ export const COVERED_ELSEWHERE: Readonly<Record<string, string>> = {
   'test/faults/history': 'test/integration/store/timeline-servers.test.ts',
   'test/faults/ingress': 'test/faults/guides/web-application.test.ts',
   'test/faults/os': 'test/vm/page-bios.test.ts',
+  'test/faults/small-hosts': 'test/lab/confinement.test.ts',
   'test/faults/updates': 'test/vm/update.test.ts',
 }
 

@@ -9,6 +9,7 @@ import { buildOnce, digestFiles } from '../../support/builds/cache.ts'
 import type { ShellResult } from '../../support/clients/manual.ts'
 import { prepareDebian } from '../../support/lab/debian-hosts.ts'
 import type { FileSystemType, HostDisk } from '../../support/lab/host-disk.ts'
+import { limitMachine, type MachineLimits } from '../../support/lab/limits.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { commandPath, requirement } from '../../support/requirements.ts'
@@ -39,6 +40,13 @@ const FIXTURE_FILES = [
 const API_PORT = 6443
 const BOOT_TIMEOUT_MS = 60_000
 
+export interface HostSize extends MachineLimits {
+  readonly diskBytes: number
+}
+
+/** The smallest server that providers commonly rent out. A real one allows about 15,000 tasks, which take longer to leak. */
+export const SMALL_HOST: HostSize = { memoryBytes: 2 * 2 ** 30, cores: 1, tasks: 4_000, diskBytes: 10 * 2 ** 30 }
+
 export interface PowerFleetOptions {
   /** Default: ext4. */
   readonly fileSystem?: FileSystemType
@@ -63,8 +71,10 @@ export async function preparePowerFleet(download?: () => unknown): Promise<void>
 async function openFleet(
   fileSystem: FileSystemType,
   addHosts: (fleet: PowerFleet) => Promise<void>,
+  size?: HostSize,
 ): Promise<PowerFleet> {
-  const fleet = new PowerFleet(await openSshHosts(PACKAGES, undefined, { fileSystem, preinstall: true }))
+  const disks = { fileSystem, preinstall: true, bytes: size?.diskBytes }
+  const fleet = new PowerFleet(await openSshHosts(PACKAGES, undefined, disks), size)
   try {
     await fleet.hosts.providePackage()
     await addHosts(fleet)
@@ -107,9 +117,9 @@ async function cloneInstalled(fleet: PowerFleet, leaseS: number): Promise<void> 
   await until(isHealthy, { what: 'a healthy clone of the fleet', timeoutMs: BOOT_TIMEOUT_MS })
 }
 
-/** Fresh hosts and the package, before `machine init`. */
-export function openPowerHosts(): Promise<PowerFleet> {
-  return openFleet('ext4', createHosts)
+/** Fresh hosts and the package, before `machine init`. Without a size, each may use all of the test's host. */
+export function openPowerHosts(size?: HostSize): Promise<PowerFleet> {
+  return openFleet('ext4', createHosts, size)
 }
 
 /**
@@ -127,10 +137,13 @@ export function startPowerFleet({ fileSystem = 'ext4', leaseS = 40 }: PowerFleet
 /** A method that takes a list of hosts acts on them concurrently, and by default on all of `HOSTS`. */
 export class PowerFleet implements AsyncDisposable {
   readonly hosts: SshHosts
+  readonly #limits: MachineLimits | undefined
   #admin: ApiClient | undefined
 
-  constructor(hosts: SshHosts) {
+  /** The limits apply after `createHost` and `boot`, but not after a reboot that a host starts itself. */
+  constructor(hosts: SshHosts, limits?: MachineLimits) {
     this.hosts = hosts
+    this.#limits = limits
   }
 
   /** Fails over between the servers. */
@@ -155,6 +168,7 @@ export class PowerFleet implements AsyncDisposable {
   /** Boots a host that `machine add root@NAME` can reach. */
   async createHost(name: string): Promise<void> {
     await this.hosts.create(name)
+    await this.#limit(name)
     // Without the fixture's agent.env, the host gets the lease of the fleet.
     await this.on(name, 'rm /etc/flotilla/agent.env && sync --file-system /')
   }
@@ -225,6 +239,7 @@ export class PowerFleet implements AsyncDisposable {
       const host = this.hosts.machine(name)
       await host.heal()
       await host.start()
+      await this.#limit(name)
       await until(() => isSshdActive(host), { what: `sshd on ${name}`, timeoutMs: BOOT_TIMEOUT_MS })
     }
     await Promise.all(names.map(bootOne))
@@ -241,6 +256,10 @@ export class PowerFleet implements AsyncDisposable {
       }
       await until(isBack, { what: `${name} is Ready after its boot`, timeoutMs: BOOT_TIMEOUT_MS })
     }
+  }
+
+  async #limit(name: string): Promise<void> {
+    if (this.#limits) await limitMachine(this.hosts.dataDir, name, this.#limits)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

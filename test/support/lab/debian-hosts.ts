@@ -7,7 +7,7 @@ import type { Shell, ShellResult } from '../clients/manual.ts'
 import { runProcess } from '../processes/process.ts'
 import { tempDir } from '../temp-dir.ts'
 import { TIMEOUT_FACTOR } from '../timeouts.ts'
-import { cloneImage, type DiskImage, type FileSystemType, HostDisk } from './host-disk.ts'
+import { cloneImage, type DiskImage, type FileSystemType, HostDisk, shrinkImage } from './host-disk.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../..')
 const BOOT_TIMEOUT_MS = 30_000 * TIMEOUT_FACTOR
@@ -24,6 +24,8 @@ export interface DiskOptions {
   readonly fileSystem: FileSystemType
   /** Hosts start with the packages of `repository` installed, from a cached image. */
   readonly preinstall?: boolean
+  /** Only for ext4. Default: 32 GiB. */
+  readonly bytes?: number | undefined
 }
 
 export interface DebianHostsOptions {
@@ -106,7 +108,7 @@ export async function openDebianHosts(options: DebianHostsOptions = {}): Promise
   }
   const create = async (name: string): Promise<Machine> => {
     if (hostDisks.has(name)) throw new Error(`host ${name} already exists`)
-    if (disks && baseImage) await createRootImage(baseImage, disks.fileSystem, directoryOf(name))
+    if (disks && baseImage) await createRootImage(baseImage, disks, directoryOf(name))
     const machine = await boot(name)
     await machine.waitRunning(BOOT_TIMEOUT_MS)
     await copyPackages(machine)
@@ -169,9 +171,11 @@ function rootImageIn(directory: string, type: FileSystemType): DiskImage {
 }
 
 /** `directory` is the host's own, which the lab removes with it. */
-async function createRootImage(base: string, type: FileSystemType, directory: string): Promise<void> {
+async function createRootImage(base: string, { fileSystem, bytes }: DiskOptions, directory: string): Promise<void> {
   mkdirSync(directory, { recursive: true })
-  await cloneImage(base, rootImageIn(directory, type))
+  const image = rootImageIn(directory, fileSystem)
+  await cloneImage(base, image)
+  if (bytes !== undefined) await shrinkImage(image, bytes)
 }
 
 /** Tries every TCP port; a closed one refuses the connection immediately. */

@@ -51,6 +51,12 @@ export async function cloneImage(source: string, { path, type }: DiskImage): Pro
   else await runOrThrow('tune2fs', ['-U', 'random', path], SLOW)
 }
 
+/** Also reduces the number of inodes in proportion. The image must not be mounted. */
+export async function shrinkImage({ path, type }: DiskImage, bytes: number): Promise<void> {
+  if (type !== 'ext4') throw new Error('only ext4 can shrink')
+  await runOrThrow('resize2fs', ['-f', path, `${bytes / 1024}K`], SLOW)
+}
+
 export class HostDisk {
   readonly #host: Pick<Machine, 'name' | 'pid' | 'kill'>
   readonly #image: DiskImage

@@ -5,7 +5,7 @@ import { startPebble } from '../../../integration/acme/pebble.ts'
 import { startUserDocker, USER_DOCKER_REQUIREMENTS, type UserDocker } from '../../../support/compose/compose.ts'
 import { until } from '../../../support/until.ts'
 import { buildPatroniImage } from '../../guides/images.ts'
-import { HOSTS, NEEDS, openPowerHosts, type PowerFleet } from '../../power/fleet.ts'
+import { HOSTS, type HostSize, NEEDS, openPowerHosts, type PowerFleet } from '../../power/fleet.ts'
 import { OrderClient } from './client.ts'
 import { SITE } from './resolver.ts'
 
@@ -56,13 +56,13 @@ export async function deployAsTenant(fleet: PowerFleet): Promise<void> {
 }
 
 /** Resolves when every host serves the site, and the client is placing orders. */
-export async function startSite(): Promise<Site> {
+export async function startSite(size?: HostSize): Promise<Site> {
   const cleanups: (() => unknown)[] = []
   const dispose = async (): Promise<void> => {
     for (const cleanUp of cleanups.splice(0).reverse()) await cleanUp()
   }
   try {
-    const fleet = await openPowerHosts()
+    const fleet = await openPowerHosts(size)
     cleanups.push(() => fleet[Symbol.asyncDispose]())
     await createFleet(fleet)
 
