@@ -4,6 +4,7 @@ import { RESTORES_NAMESPACE, readRestores } from '../../crds/backup/server-resto
 import { UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { DataCopy, type Namespace, PersistentVolume, VolumeTransfer } from '../../crds/index.ts'
 import type { ApiObject, Author, Kind } from '../../crds/kind/kind.ts'
+import { newVolumeName } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, formatDiscardCommand, formatRevertCommand } from '../../lib/data-copies/copies.ts'
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
@@ -85,6 +86,10 @@ function predatesNamespace({ spec, status }: Copy, registry: Registry): boolean 
     (time) => typeof time === 'string',
   )
   if (startTimes.length > 0) return startTimes.every(isEarlier)
+
+  // The claim was deleted right after a transfer had created the copy, and before its origin was recorded.
+  const transfers = listStored<VolumeTransfer>(registry, VolumeTransfer, spec.owner.namespace)
+  if (transfers.some((transfer) => newVolumeName(transfer) === spec.volumeName)) return false
 
   // Only the machine knows the copy: its record was deleted with a namespace, or was lost in a restore of the server.
   const restoreTime = findLastRestoreTime(registry)
