@@ -61,7 +61,7 @@ function describe(subject: PartialObject, offender: Offender, machine: string): 
 
 function advise(subject: PartialObject, offender: Offender, machine: string): string {
   if (offender.resource === 'memory') return adviseOnMemory(subject, offender)
-  if (offender.resource === 'tasks') return adviseOnTasks(subject)
+  if (offender.resource === 'tasks') return adviseOnTasks(subject, offender)
   return adviseOnDisk(subject, offender, machine)
 }
 
@@ -87,8 +87,10 @@ function adviseOnMemory({ kind, metadata }: PartialObject, { container }: Offend
 }
 
 /** Containers all have the same limit of tasks. */
-function adviseOnTasks({ kind, metadata }: PartialObject): string {
-  if (kind === 'Unit') return `to set its limit, run: ${formatUnitLimit(metadata.name, { tasks: 500 })}`
+function adviseOnTasks({ kind, metadata }: PartialObject, { action, used }: Offender): string {
+  if (kind === 'Unit' && action === 'Throttled')
+    return `if that is no leak, raise its limit with: ${formatUnitLimit(metadata.name, { tasks: 2 * Number(used) })}`
+  if (kind === 'Unit') return `to set a limit, run: ${formatUnitLimit(metadata.name, { tasks: 500 })}`
   const init = metadata.labels?.[SERVICE_LABEL] === undefined ? 'shareProcessNamespace: true' : 'init: true'
   return `restart it and fix the leak; if the tasks are orphaned zombies, "${init}" reaps them`
 }
