@@ -7,6 +7,7 @@ import { STATE_ROOT, stateDirectories } from '../../crds/backup/state-directorie
 import type { Unit } from '../../crds/unit/unit.ts'
 import { BACKGROUND_PROPERTIES, KILL_FIRST } from '../../lib/os/background.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
+import { BACKGROUND_SLICE, WORKLOAD_SLICE } from '../../lib/os/slices.ts'
 import type { RestoredDirectory } from '../../lib/restic/restore.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { runCommand } from '../server/command.ts'
@@ -61,13 +62,20 @@ const ISOLATION = [
   // Hides the state, sockets and shared memory of all live services.
   `TemporaryFileSystem=${STATE_ROOT} /run /dev/shm:mode=1777`,
 ]
-const BACKGROUND = [...BACKGROUND_PROPERTIES, `OOMScoreAdjust=${KILL_FIRST}`]
 /** A PID file in the copy names a live process, which the command must not find or signal. PrivatePIDs= needs systemd 257. */
 const PRIVATE_PROCESSES = ['unshare', '--pid', '--ipc', '--fork', '--kill-child', '--mount-proc']
 const CAPABILITIES = '-all,+chown,+dac_override,+fowner,+fsetid,+kill,+net_bind_service,+setgid,+setuid'
 
 function serviceName({ uid }: Scratch): string {
   return `flotilla-restore-test-${uid}.service`
+}
+
+/** The exit code does not show an OOM kill, so the service reads the kernel's counter, of cgroup v2 or v1, as it stops. */
+function backgroundSettings(scratch: Scratch): string[] {
+  const cgroup = join(WORKLOAD_SLICE, BACKGROUND_SLICE, serviceName(scratch))
+  const counters = `/sys/fs/cgroup/${cgroup}/memory.events /sys/fs/cgroup/memory/${cgroup}/memory.oom_control`
+  const reportKill = `grep -qs "^oom_kill [1-9]" ${counters} && echo "(killed for lack of memory)"`
+  return [...BACKGROUND_PROPERTIES, `OOMScoreAdjust=${KILL_FIRST}`, `ExecStopPost=-/bin/sh -c '${reportKill}'`]
 }
 
 /** Resolves when the command exits or `signal` aborts. */
@@ -87,7 +95,7 @@ export async function runService(request: ServiceRequest, signal: AbortSignal): 
   // The unit's own memory limit comes last, and replaces the default one.
   const settings = [
     ...ISOLATION,
-    ...BACKGROUND,
+    ...backgroundSettings(scratch),
     ...inheritSettings(properties, account),
     ...(await mountCopies(request)),
   ]

@@ -4,6 +4,7 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { BackupPolicy, BackupRepository, RestoreTest } from '../../../crds/index.ts'
+import { BACKGROUND_PROPERTIES } from '../../../lib/os/background.ts'
 import { startReceiver } from '../../support/network/receiver.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
@@ -76,9 +77,23 @@ test('a backup and a restore test run in the background slice, and one that is k
   await expectKilled('volume check unit/greedy.service')
   const leak = 'cat /proc/self/cgroup; exec tail /dev/zero'
   const { stdout } = await fail('unit/greedy.service', /exited with code/, leak)
-  assert.match(stdout, /flotilla-background\.slice/, stdout)
+  assert.match(stdout, /flotilla-background\.slice[\s\S]*lack of memory/, stdout)
   assert.is(await findLeftovers(machine), '')
 })
+
+for (const daemon of ['server', 'controllers'])
+  test(`the sandbox of the ${daemon} can run a program in the background slice, as the first to be killed`, async () => {
+    const file = readFileSync(
+      join(import.meta.dirname, `../../../manifests/install/flotilla-${daemon}.service`),
+      'utf8',
+    )
+    const sandbox = file.slice(file.indexOf('CapabilityBoundingSet=')).match(/^(?!WantedBy)\w+=.*/gm) ?? []
+    const toOptions = (properties: readonly string[]) => properties.map((line) => `-p '${line}'`).join(' ')
+    const report = "sh -c 'echo 1000 >/proc/self/oom_score_adj && cat /proc/self/cgroup'"
+    const scope = `systemd-run --scope --quiet ${toOptions(BACKGROUND_PROPERTIES)} ${report}`
+    const output = await fleet.on('m1', `systemd-run --quiet --pipe --wait ${toOptions(sandbox)} ${scope} </dev/null`)
+    assert.match(output, 'flotilla-background.slice')
+  })
 
 test('a set is tested once on schedule, and a failure is reported and sent until a test succeeds', async () => {
   const receiver = await startReceiver()
