@@ -139,7 +139,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     ...work,
     createLostMachinesRunnable(options, network, services, manager),
     ...stores,
-    restoreTestsRunnable({ ...options, network, services, loadedImages }),
+    restoreTestsRunnable({ ...options, network, services, loadedImages, isConfined: driver.slices !== undefined }),
   ]
   const onCondition = reportTo(manager, 'failingLoops', register)
   try {

@@ -16,7 +16,10 @@ import { statIfExists } from '../pods/volumes/host-path.ts'
 import { createVolumes } from '../pods/volumes/index.ts'
 import type { CommandOutcome, Copies, Scratch } from './scratch.ts'
 
-export type ContainerHost = Pick<ContentsOptions, 'client' | 'network' | 'services' | 'allowedUnsafeSysctls' | 'log'> &
+export type ContainerHost = Pick<
+  ContentsOptions,
+  'isConfined' | 'client' | 'network' | 'services' | 'allowedUnsafeSysctls' | 'log'
+> &
   Pick<ImageSources, 'loadedImages'>
 
 interface ContainerRequest {
