@@ -7,6 +7,7 @@ import { assessDeparture, type Departure } from '../../api-server/managed-etcd/d
 import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { CONFIG_DIR, DATA_DIR, SERVERS_COPY } from '../../lib/os/installation.ts'
 import { SERVER_RECORD_DIR, SERVER_RUN_DIR } from '../../lib/os/server-service.ts'
+import { WORKLOAD_SLICE } from '../../lib/os/slices.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { removeCompatUnits } from '../../node-agent/compat-units/generator.ts'
 import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
@@ -15,6 +16,7 @@ import { LABEL } from '../../node-agent/pods/engine.ts'
 import { ORDER_UNIT } from '../../node-agent/pods/shutdown.ts'
 import { removeAllPods } from '../../node-agent/pods/teardown.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
+import { removeSliceFiles } from '../../node-agent/units/systemd/slices.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 import { createLog } from '../daemons/daemon.ts'
 import { removeBackupDropIn } from './backups.ts'
@@ -42,10 +44,18 @@ export async function uninstall(context: CommandContext, isForced: boolean): Pro
   await systemctl('daemon-reload')
   const hasRemovedPods = await removePods(context)
   await stopUnits(context)
+  // Stopping the slice would kill the pods that could not be removed.
+  if (hasRemovedPods) await removeSlices()
   if (await leaveNetwork(DATA_DIR, print)) await print('fleet network: removed')
   await syncSystemDirectories()
   await print(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
   return hasRemovedPods ? 0 : 1
+}
+
+async function removeSlices(): Promise<void> {
+  await systemctl('stop', WORKLOAD_SLICE).catch(() => undefined) // a host without an agent has none
+  await removeSliceFiles()
+  await systemctl('daemon-reload')
 }
 
 /** Skips a server that is already uninstalled, so that apt proceeds after `--force`. */

@@ -37,6 +37,7 @@ const OTHER_REMOVALS: OtherRemovals = {
   'pods/volumes/types/projected.ts': [1, 'Secret files'],
   'restore-tests/run.ts': [1, 'the restored copy of a test'],
   'state-copies/index.ts': [1, 'a cache'],
+  'units/systemd/slices.ts': [1, 'the settings of slices'],
   'units/systemd/verify.ts': [2, 'copies of unit files'],
   'units/unit-directory.ts': [1, 'drop-ins'],
   'update/download.ts': [2, 'downloads'],

@@ -1,5 +1,5 @@
-/** Creates the slices of lib/os/slices.ts in the system instance of systemd, and sets their budget. */
-import { mkdir } from 'node:fs/promises'
+/** Creates and removes the slices of lib/os/slices.ts in the system instance of systemd, and sets their budget. */
+import { mkdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Variant } from 'dbus-next'
 import { BACKGROUND_SLICE, POD_SLICE, UNIT_SLICE, WORKLOAD_SLICE } from '../../../lib/os/slices.ts'
@@ -25,6 +25,16 @@ const SLICES: Readonly<Record<string, string>> = {
 }
 /** Applies to the slices of single pods. */
 const POD_DROP_IN = `${POD_SLICE.replace('.slice', '-.slice')}.d/flotilla.conf`
+
+/** Where systemd stores the budget. */
+const BUDGET_DIRECTORY = `/run/systemd/system.control/${WORKLOAD_SLICE}.d`
+
+/** systemd forgets the slices once they are stopped. */
+export async function removeSliceFiles(): Promise<void> {
+  for (const name of Object.keys(SLICES)) await rm(join(RUNTIME_UNIT_DIR, name), { force: true })
+  for (const directory of [join(RUNTIME_UNIT_DIR, dirname(POD_DROP_IN)), BUDGET_DIRECTORY])
+    await rm(directory, { recursive: true, force: true })
+}
 
 export async function openSlices(bus: SystemdBus): Promise<Slices> {
   const names = Object.keys(SLICES)

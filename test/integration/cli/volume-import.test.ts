@@ -193,6 +193,11 @@ test('a tenant gets a deleted claim back as it was, also if a restored server ha
 
   await fleet.admin.delete(PersistentVolumeClaim, 'data', { namespace })
   await awaitDeletedCopy(namespace, volumeName)
+  // The import would also prove that the volume began in this namespace.
+  for (const { metadata } of (await fleet.admin.list(VolumeTransfer, { namespace })).items)
+    await fleet.admin.delete(VolumeTransfer, metadata.name, { namespace })
+  const hasNoTransfers = async () => (await fleet.admin.list(VolumeTransfer, { namespace })).items.length === 0
+  await until(hasNoTransfers, { what: 'no transfers', ...SLOW })
   await fleet.admin.delete(DataCopy, volumeName, { namespace })
   await awaitDeletedCopy(namespace, volumeName)
   await assertFails('volume revert pvc/chart/data', /predates the namespace/, tenant)
