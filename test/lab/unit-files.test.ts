@@ -79,10 +79,9 @@ test('a drop-in overrides the file, and removing it leaves only the file', async
   assert.is(status?.hash, createHash('sha1').update(content).digest('hex'), "fleet's hash is of the file alone")
   await change('says.service', { dropIns: [] })
   await until(async () => (await onM1('cat /run/says')) === 'file', { what: 'the file alone to count' })
-  assert.is(
-    await onM1('find /run/systemd/system -name "says.service.d"; systemctl show -P DropInPaths says.service'),
-    '',
-  )
+  const own = '00-flotilla-confinement.conf'
+  assert.is(await onM1('ls /run/systemd/system/says.service.d'), own)
+  assert.is(await onM1('systemctl show -P DropInPaths says.service'), `/run/systemd/system/says.service.d/${own}`)
 })
 
 test('a unit reports a missing ConfigMap and starts when it is created', async () => {

@@ -74,7 +74,9 @@ test.before(async () => {
       { metadata: { name }, spec: { owner, machineName: 'm1', volumeName: `old-${name}` } },
       SHOP,
     )
-    await setStatus(DataCopy, name, { role: 'Kept', state: 'Present', reason: 'DeletedInUse', lastUsedTime: TIME })
+    const origin = { operation: 'Creation', time: new Date().toISOString() }
+    const kept = { role: 'Kept', state: 'Present', reason: 'DeletedInUse', lastUsedTime: TIME }
+    await setStatus(DataCopy, name, { ...kept, origin })
   }
   await createWorkload('archiver', CLAIMS, true)
   await createWorkload('db', ['db', 'wal'])

@@ -1,4 +1,5 @@
 /** Servers with managed etcd members on loopback, and eight writers that fail over between them. */
+
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -6,6 +7,7 @@ import * as assert from 'uvu/assert'
 import { ConfigMap } from '../../../crds/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
+import { freePorts } from '../network/free-ports.ts'
 import { runProcess } from '../processes/process.ts'
 import { BUNDLE, flotilla, type Product, type ProductOptions, startProduct } from '../processes/product.ts'
 import { tempDir } from '../temp-dir.ts'
@@ -20,8 +22,12 @@ export const startFirst = (args: readonly string[] = [], options: ProductOptions
 
 export const joinArguments = (kubeconfig: string): string[] => [...SERVER, '--join', kubeconfig, ...PORTS]
 
-export const joinServer = (kubeconfig: string, options: ProductOptions = {}): Promise<Product> =>
-  startProduct(joinArguments(kubeconfig), options)
+/** A server may wait seconds for its turn to join, during which an outgoing connection could take an ephemeral port. */
+export async function joinServer(kubeconfig: string, options: ProductOptions = {}): Promise<Product> {
+  const [client, peer] = await freePorts(2)
+  const ports = ['--etcd-listen-client', `127.0.0.1:${client}`, '--etcd-listen-peer', `127.0.0.1:${peer}`]
+  return startProduct([...SERVER, '--join', kubeconfig, ...ports], options)
+}
 
 export async function startThreeServers(): Promise<[Product, Product, Product]> {
   const first = await startFirst()
