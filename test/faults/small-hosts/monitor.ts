@@ -26,6 +26,11 @@ export class LoadMonitor implements Disposable {
     return `${host}:${(this.#server.address() as AddressInfo).port}`
   }
 
+  /** For a relay from another network namespace. */
+  async listenOnPath(path: string): Promise<void> {
+    await once(this.#server.listen(path), 'listening')
+  }
+
   /** Starts the load, in the waiting process and in all later ones. */
   release(): void {
     this.#isReleased = true

@@ -1,4 +1,4 @@
-/** Follows docs/getting-started/install.md on a plain Debian 13 with a host firewall. One guest is both the server and the machine. */
+/** Follows docs/getting-started/install.md on a plain Debian 13, with or without a host firewall. One guest is both the server and the machine. */
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -47,11 +47,12 @@ export interface Firewall {
   readonly reload: string
 }
 
-export async function installBehind({ enable, reload }: Firewall): Promise<void> {
+/** Boots a guest with one core and 2 GiB, which has the package in /root. `driveOptions` are appended to its `-drive`. */
+export async function bootDebian(driveOptions = ''): Promise<Guest> {
   await buildDebian()
   await copyPackage(join(WORK, 'package'))
   const consoleFile = join(WORK, 'console.log')
-  const disk = `format=raw,file=${DEBIAN}/disk.img,snapshot=on`
+  const disk = `format=raw,file=${DEBIAN}/disk.img,snapshot=on${driveOptions}`
   const forwards = ['2222-:22', '6443-:6443', '8080-:8080', '30080-:30080'].map(
     (ports) => `,hostfwd=tcp:127.0.0.1:${ports}`,
   )
@@ -65,8 +66,12 @@ export async function installBehind({ enable, reload }: Firewall): Promise<void>
   const guest = await Guest.start(command.join(' '), consoleFile)
   await guest.until('the boot', () => /Started .*ssh\.service/.test(guest.console))
   const deb = (await shell('cd package; stat -c "%n %s" *.deb')).trim().split(' ')
-  await guest.run(`head -c ${deb[1]} /dev/vdb >/root/${deb[0]}; ${enable}`)
+  await guest.run(`head -c ${deb[1]} /dev/vdb >/root/${deb[0]}`)
+  return guest
+}
 
+/** Installs the server and the agent, and deploys the workloads of `deployWorkloads`. */
+export async function installOn(guest: Guest): Promise<void> {
   const asRoot = (text: string) => guest.ssh(`sudo -i sh -c '${text}'`)
   const commands = commandsBelow('getting-started/install.md', 'Without SSH').filter(({ host }) =>
     ['server', 'web-1'].includes(host),
@@ -75,6 +80,12 @@ export async function installBehind({ enable, reload }: Firewall): Promise<void>
   await follow(commands.filter(({ host, text }) => host === 'server' || !text.startsWith('apt ')))
   await fetchKubeconfig(guest)
   await deployWorkloads(guest)
+}
+
+export async function installBehind({ enable, reload }: Firewall): Promise<void> {
+  const guest = await bootDebian()
+  await guest.run(enable)
+  await installOn(guest)
 
   const curl = async (port: number) => (await runIsolated(['curl', '-s', '-m', '15', `127.0.0.1:${port}`])).stdout
   const expectReachable = async () => {
