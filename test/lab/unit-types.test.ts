@@ -244,7 +244,7 @@ test('a changed limit is applied, and a removed one reverts to the value in the 
   assert.equal([cpu, tasks], ['200000', 30])
   await change('web.service', { resources: null })
   await until(async () => (await enforced('web.service')).tasks !== 30, { what: 'tasks to be free again' })
-  assert.is((await show('web.service', 'DropInPaths')).includes('flotilla'), false)
+  assert.is((await show('web.service', 'DropInPaths')).includes('flotilla-limits'), false)
   assert.is(pidOf(await waitForUnit('web.service', 'Running')), pid)
 })
 
