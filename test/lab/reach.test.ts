@@ -237,7 +237,7 @@ test('status has the format of systemctl, and exits with 3 for a unit that is no
   assert.match(service, /^● careful\.service\n {4}Machine: m\d\n {4}Desired: launched\n {5}Loaded: loaded \(/)
   assert.match(service, /Active: active \(running\) since .*; .* ago\n/)
   assert.match(service, / {3}Main PID: \d+ \(sh\)\n/)
-  assert.match(service, /CGroup: \/system\.slice\/careful\.service\n/)
+  assert.match(service, /CGroup: \/flotilla\.slice\/flotilla-units\.slice\/careful\.service\n/)
   assert.match(await run('status', 'nightly.timer'), /Active: active \(waiting\) since/)
   assert.match(
     await run('status', 'web@.service'),
