@@ -41,7 +41,10 @@ import { createPolicies } from './network-policy/index.ts'
 import type { AgentOptions } from './options.ts'
 import { openPodIdentities, type PodIdentities } from './pods/identities.ts'
 import { openPressureMonitor } from './pods/pressure/monitor.ts'
-import { createOffenders } from './pressure/offenders.ts'
+import { DiskGuard } from './pressure/disk/guard.ts'
+import { guardRunnable } from './pressure/guard.ts'
+import { openOffenders } from './pressure/offenders.ts'
+import { Workloads } from './pressure/workloads.ts'
 import { restoreTestsRunnable } from './restore-tests/index.ts'
 import type { ActionEvent } from './server/action.ts'
 import { createDelegatedAccess } from './server/delegated-access.ts'
@@ -57,7 +60,7 @@ import type { UpdateState } from './update/status.ts'
 import { createUploads } from './volume-transfers/import/uploads.ts'
 import { createVolumeReceiver } from './volume-transfers/index.ts'
 import { createVolumeStreams } from './volume-transfers/streams.ts'
-import { createDiskGuard, createGuard, createPodsRunnable, createUnitsRunnable } from './workload-runnables.ts'
+import { createPodsRunnable, createUnitsRunnable } from './workload-runnables.ts'
 
 /**
  * Runs until `signal` aborts, and leaves all units running. Rejects if startup fails (the endpoint's address is in use,
@@ -72,7 +75,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const stopping = new AbortController()
   const manager = initialSubsystemState()
   const events = createRecorder({ client, component: 'flotilla-agent', podSource: 'kubelet', host: name, log })
-  const offenders = createOffenders(events)
+  const offenders = await openOffenders({ dataDir, events, log })
   const identities = await openPodIdentities(options)
   const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
   const uploads = createUploads()
@@ -112,9 +115,10 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const policies = createPolicies({ ...machineOptions, network, events })
   const transfers = createVolumeReceiver({ ...machineOptions, uploads, stateCopies, loadedImages })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
-  const diskWriters = createDiskGuard(options, manager, { pressure, offenders, listCopies: records.list })
+  const workloads = createWorkloads(options, manager)
+  const diskWriters = new DiskGuard({ ...machineOptions, workloads, pressure, offenders, listCopies: records.list })
   const podHistory = { identities, logArchive, diskWriters, onVolumeSize: usage.sizes.setVolume }
-  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, ...podHistory, copies, offenders })
+  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, ...podHistory, copies })
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
     return exclusive.renewed(sentAtUs)
@@ -128,7 +132,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const parts = [
     createDiskMonitor(options, manager, register, { dockerDirectories, listCopies: records.list }),
     ...createAuxiliaryRunnables(options, manager, register),
-    createGuard(options, manager, offenders),
+    guardRunnable({ ...options, workloads, offenders }),
     diskWriters,
     backupsRunnable({ ...options, copies }),
     ...(await openCompatUnits(options, network)),
@@ -187,6 +191,10 @@ function createMeters(
   const load = createMachineStats({ machineName, driver, pods: () => subsystems.pods, dataDir, usage })
   // Without an endpoint, no server can collect the history, and the recorder does not run.
   return { usage, load, traffic: new Traffic(dataDir, serve && usage.requests) }
+}
+
+function createWorkloads({ driver }: AgentOptions, manager: SubsystemState): Workloads {
+  return new Workloads({ slices: driver.slices, pods: () => manager.podControl, units: () => manager.listUnits?.() })
 }
 
 function createServicesRunnable(

@@ -1,3 +1,4 @@
+/** Connects the reconcilers of Units and pods to the agent's shared state. */
 import { DISK_FAILURE } from '../crds/machine/machine-faults.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import type { EventRecorder } from '../lib/controller/events.ts'
@@ -9,9 +10,6 @@ import { createLogLinks } from './monitoring/log-links.ts'
 import type { AgentOptions } from './options.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer } from './pods/observed-pod.ts'
-import { DiskGuard, type DiskGuardOptions } from './pressure/disk/guard.ts'
-import { guardRunnable } from './pressure/guard.ts'
-import type { Offenders } from './pressure/offenders.ts'
 import { type UnitsOptions, unitsRunnable } from './units/index.ts'
 
 export async function createUnitsRunnable(
@@ -101,22 +99,4 @@ export function createPodsRunnable(
     ...(servers && { servers: servers.list, connectToServer }),
     ...(allowedUnsafeSysctls && { allowedUnsafeSysctls }),
   })
-}
-
-export function createGuard(
-  { driver, evictionHard, log }: AgentOptions,
-  manager: SubsystemState,
-  offenders: Offenders,
-): Runnable {
-  const workloads = { pods: () => manager.podControl, listUnits: () => manager.listUnits?.() ?? [] }
-  return guardRunnable({ ...workloads, slices: driver.slices, evictionHard, offenders, log })
-}
-
-export function createDiskGuard(
-  { name: machineName, dataDir, driver, log }: AgentOptions,
-  manager: SubsystemState,
-  others: Pick<DiskGuardOptions, 'pressure' | 'offenders' | 'listCopies'>,
-): DiskGuard {
-  const workloads = { pods: () => manager.podControl, listUnits: () => manager.listUnits?.() ?? [] }
-  return new DiskGuard({ ...workloads, ...others, machineName, dataDir, slices: driver.slices, log })
 }

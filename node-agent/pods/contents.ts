@@ -55,6 +55,7 @@ export interface PodContents {
   resolve(pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox): Promise<ResolvedContents>
   /** The credentials to try for the image, in order. Records an Event if a pull secret does not exist. */
   loginsFor(pod: Readonly<Pod>, image: string): Promise<readonly RegistryLogin[]>
+  clearEmptyDirs(pod: Readonly<Pod>): Promise<void>
   forget(uid: string): Promise<void>
 }
 
@@ -110,6 +111,7 @@ export function createPodContents(options: ContentsOptions): PodContents {
       }
     },
     loginsFor: (pod, image) => loginsFor(pod, image, objects, options),
+    clearEmptyDirs: volumes.clearEmptyDirs,
     async forget(uid) {
       refresher.forget(uid)
       tokens.forget(uid)

@@ -10,6 +10,7 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import { isPersistent } from '../../lib/workloads/persistent-mounts.ts'
 import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
+import type { PodHold } from '../pressure/disk/holds.ts'
 import { dockerBackoffMs, haveAllExited, isFinalExit } from './docker-restarts.ts'
 import { type EngineContainer, LABEL } from './engine.ts'
 import { attemptOf, hasExited, hasStarted, hasSucceeded, isRunning, type ObservedPod } from './observed-pod.ts'
@@ -57,8 +58,7 @@ export interface PodView extends ResizeView {
   readonly evictionMessage?: string | undefined
   /** The eviction is due to machine pressure, not to the pod's own limit, so the grace period is cut short. */
   readonly isPressureVictim?: boolean | undefined
-  /** Why the machine keeps the pod's containers stopped for now, to protect a disk. */
-  readonly hold?: string | undefined
+  readonly hold?: PodHold | undefined
   /** A shutdown of the machine stopped the pod, and its restart policy does not let it run again. */
   readonly isShutdownVictim?: boolean
   /** See `FileKeeper.unmountedData`. */
@@ -87,6 +87,8 @@ export type Step =
       readonly message: string | undefined
     }
   | { readonly do: 'remove'; readonly id: string; readonly name: string }
+  /** Deletes the pod's emptyDirs, and these exited containers with their writable layers and logs. */
+  | { readonly do: 'discard'; readonly ids: readonly string[] }
   /** No container is left, so the pod's directories and API object can be deleted. */
   | { readonly do: 'forget' }
 
@@ -109,7 +111,7 @@ export function planPod(view: PodView): Plan {
   if (pod.metadata.deletionTimestamp) return { steps: planTermination(view, true) }
   if (isTerminating(view)) return { steps: planTermination(view, false) }
   const deadline = deadlineOf(pod)
-  if (view.hold !== undefined) return withRequeue(planTermination(view, false), [deadline])
+  if (view.hold !== undefined) return withRequeue(planHeld(view, view.hold), [view.hold.restartsAtMs, deadline])
   const plans = [planRunning(view), ...planEphemeral(view), ...planResizes(view)]
   const steps = [...plans.flatMap((plan) => plan.steps), ...planCleanup(observed)]
   return withRequeue(steps, [...plans.map(({ requeueAtMs }) => requeueAtMs), deadline])
@@ -329,6 +331,15 @@ function planTermination({ pod, observed, isPressureVictim, deletedAtMs, nowMs }
   const [group] = stopOrder(pod, observed)
   if (group) return group.map((one) => stop(one, observed.sandboxes.includes(one) ? 0 : grace))
   return isDeleted ? removeAll(observed) : planCleanup(observed)
+}
+
+/** A pod that has filled its ephemeral storage loses it, as after an eviction. Its init containers then run again. */
+function planHeld(view: PodView, { restartsAtMs }: PodHold): Step[] {
+  if (restartsAtMs === undefined) return planTermination(view, false)
+  const { pod, observed } = view
+  if (stopOrder(pod, observed).length > 0) return planTermination({ ...view, isPressureVictim: true }, false)
+  const runs = [...observed.containers.values()].flat().filter(({ isRemoved }) => !isRemoved)
+  return runs.length > 0 ? [{ do: 'discard', ids: runs.map(({ id }) => id) }] : []
 }
 
 /** For a pod that the API no longer has. */

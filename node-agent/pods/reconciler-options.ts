@@ -11,7 +11,6 @@ import type { LogArchive } from '../logs/archive.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../network-policy/index.ts'
 import type { DiskWriters } from '../pressure/disk/holds.ts'
-import type { Offenders } from '../pressure/offenders.ts'
 import type { PodControl } from '../pressure/workloads.ts'
 import type { MachineServices } from '../services/index.ts'
 import type { ConnectToServer } from './api-upstreams.ts'
@@ -46,7 +45,6 @@ export interface ReconcilerOptions {
   /** Without it, pods are evicted only for exceeding their own limits. */
   readonly pressure?: PressureMonitor
   readonly diskWriters?: DiskWriters
-  readonly offenders?: Offenders
   /** Whether the machine has the slices of lib/os/slices.ts. */
   readonly isConfined?: boolean
   /** Called with undefined while there is no connection to Docker. */

@@ -243,6 +243,7 @@ function createTools(
     imageSources: { onPulled: images.pulled, loadedImages: options.loadedImages },
     syncContents: contents.sync,
     releaseVolumes: contents.forget,
+    clearEmptyDirs: contents.clearEmptyDirs,
     evict: ({ pod, message, isPressureVictim }) => {
       const memory = workers.get(uidOf(pod))
       if (memory === undefined || memory.evictionMessage !== undefined) return

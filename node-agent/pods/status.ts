@@ -74,7 +74,7 @@ export function statusInputs(view: PodView, address: string): StatusInputs {
   const hasFailed = startFailures.size > 0 || containers.some((one) => hasExited(one) && !hasSucceeded(one))
   if (hasFailed || backoffsMs.size > 0 || pod.spec.activeDeadlineSeconds !== undefined) return undefined
   const states = containers.flatMap((one) => [one, health(one).isStarted, health(one).isReady])
-  const messages = [evictionMessage, view.hold, view.unmountedData]
+  const messages = [evictionMessage, view.hold?.message, view.unmountedData]
   return [pod, address, ...messages, ...(view.resizeFailures?.values() ?? []), ...observed.sandboxes, ...states]
 }
 
@@ -193,7 +193,7 @@ function stateOf(view: PodView, container: PodContainer, newest: EngineContainer
   if (newest !== undefined && isRunning(newest)) return { running: { startedAt: seconds(newest.startedAt) } }
   const isDone = newest !== undefined && hasExited(newest) && isTerminating(view)
   if (view.hold !== undefined && !isTerminating(view))
-    return { waiting: { reason: 'DiskExhausted', message: view.hold } }
+    return { waiting: { reason: 'DiskExhausted', message: view.hold.message } }
   if (startFailure && !isDone) return { waiting: waitingState(startFailure, view.nowMs) }
   if (newest === undefined || !hasExited(newest)) return { waiting: { reason: waitingReason(view, container) } }
   const backoffMs = isRestartDue(view.pod, newest) ? 0 : backoffAfter(view, container.name, newest)

@@ -62,6 +62,7 @@ export interface StepDependencies {
   readonly terminationMessages: TerminationMessages
   /** The machine's address, for pods on the host network. */
   readonly address: () => string
+  readonly clearEmptyDirs: (pod: Readonly<Pod>) => Promise<void>
   /** Removes the pod's remaining state on the machine. */
   readonly forget: (uid: string) => Promise<void>
   readonly onEvent: (pod: Readonly<Pod>, type: 'Normal' | 'Warning', reason: string, message: string) => void
@@ -149,6 +150,7 @@ async function executeStep(
   if (step.do === 'stop') return stopContainer(step, subject, tools, isStopRequested)
   if (step.do === 'resize') return applyResize(step, engine, memory.resizeFailures)
   if (pod === undefined) return
+  if (step.do === 'discard') return discard(pod, step.ids, tools)
   if (step.do === 'make sandbox') return createSandbox(pod, step, subject, memory, tools)
   await start(pod, step, subject, memory, tools)
 }
@@ -161,6 +163,12 @@ async function removeContainer(
 ): Promise<void> {
   if (memory.cleanupFailures > 0) await sleep(systemClock, RETRY_MS, signal)
   await engine.remove(id)
+}
+
+/** The containers go last, because the step is planned again for as long as one is left. */
+async function discard(pod: Readonly<Pod>, ids: readonly string[], tools: StepDependencies): Promise<void> {
+  await tools.clearEmptyDirs(pod)
+  for (const id of ids) await tools.engine.remove(id)
 }
 
 async function createSandbox(
@@ -364,7 +372,7 @@ async function handleFailure(
     return
   }
   if (step.do !== 'start' && step.do !== 'make sandbox') {
-    const action = step.do === 'forget' ? "remove the pod's files" : `${step.do} container ${step.name || '(sandbox)'}`
+    const action = 'name' in step ? `${step.do} container ${step.name || '(sandbox)'}` : "remove the pod's files"
     if (pod) tools.onEvent(pod, 'Warning', 'FailedKillPod', `cannot ${action}: ${errorMessage(error)}`)
     // A stop that is in flight delays the container's restart.
     const delayMs = step.do === 'stop' ? RETRY_MS : RETRY_MS * 2 ** memory.cleanupFailures++

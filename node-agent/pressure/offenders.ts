@@ -1,113 +1,218 @@
-/** Remembers the workloads that the machine has acted against, for the Machine's status, and keeps such Units stopped. */
+/**
+ * Remembers the workloads that the machine has acted against, for the Machine's status, and which of them must not run
+ * yet. The record is on disk, so that a restart of the agent neither releases an offender nor resets its backoff.
+ */
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import * as z from 'zod'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import type { Offender } from '../../crds/machine/offenders.ts'
+import { Offender } from '../../crds/machine/offenders.ts'
 import { Unit } from '../../crds/unit/unit.ts'
+import { backoffMs } from '../../lib/async/backoff.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
-import { ownerChain } from '../../lib/workloads/owner-chain.ts'
-import { uidOf } from '../bound-objects.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
+import { isUnstored, readRecordFile, writeRecordFile } from '../data-copies/record-files.ts'
+import { FilledLocation } from './disk/holds.ts'
+import { keyOfSubject, nameWorkload, objectOf, type Subject, templateOf } from './subjects.ts'
 
-export type Subject = { readonly pod: Readonly<Pod> } | { readonly unit: Readonly<Unit> }
 export type Offense = Pick<Offender, 'container' | 'resource' | 'used' | 'action'>
 
-/** Why a Unit must not run. */
-export interface Hold {
+const Entry = z.object({
+  offender: Offender,
+  isUnit: z.boolean(),
+  subjectKey: z.string(),
+  template: z.string(),
+  /** When the machine last acted, by the wall clock. */
+  atMs: z.number(),
+  /** How often the workload had been killed or stopped in a row before. */
+  repeats: z.number(),
+  /** Since when no pod or Unit of its template has been on the machine. */
+  absentSinceMs: z.number().optional(),
+  /** Present while the workload waits for room on a disk. */
+  filled: FilledLocation.optional(),
+})
+export type Entry = Readonly<z.output<typeof Entry>>
+
+export interface Backoff {
   readonly message: string
-  readonly isOver: () => boolean
+  readonly untilMs: number
 }
 
-export interface Offenders {
-  /** Also records an Event, unless it repeats a report of throttling. */
-  report(subject: Subject, offense: Offense): void
-  withdraw(subject: Subject, resource: Offender['resource']): void
-  list(): Offender[]
-  /** Drops the reports that are old, and those of objects that are gone or, if they are Units, have changed. */
-  prune(present: readonly Subject[]): void
-  /** Stops the Unit until the hold is over, or its spec changes. */
-  hold(unit: Readonly<Unit>, hold: Hold): void
-  /** The message of the Unit's hold, if it has one. */
-  findHold(unit: Readonly<Unit>): string | undefined
-  /** Calls `onChange` after each new report or hold. */
-  subscribe(onChange: () => void): void
+/** A list is undefined while the agent does not know it. */
+export interface PresentWorkloads {
+  readonly pods: readonly Readonly<Pod>[] | undefined
+  readonly units: readonly Readonly<Unit>[] | undefined
 }
 
-interface Report {
-  readonly offender: Offender
-  readonly subjectKey: string
-  readonly lastSeenMs: number
+interface OffendersOptions {
+  readonly dataDir: string
+  readonly events: Pick<EventRecorder, 'record'>
+  readonly log: Logger
+  readonly clock?: Pick<Clock, 'now'>
 }
 
+/** As for containers. */
+const BACKOFF = { firstMs: 10_000, maxMs: 300_000, jitter: 0 }
+const BACKOFF_RESET_MS = 900_000
 const REPORT_MS = 3_600_000
+/** A stopped pod that is deleted has a successor within this time, which must wait too. */
+const SUCCESSION_MS = 60_000
 const MAX_REPORTS = 20
+const MAX_ENTRIES = 200
 
-export function objectOf(subject: Subject): Readonly<Pod | Unit> {
-  return 'pod' in subject ? subject.pod : subject.unit
+export async function openOffenders(options: OffendersOptions): Promise<Offenders> {
+  const path = join(options.dataDir, 'agent', 'offenders.json')
+  try {
+    const stored = (await readRecordFile(path)) ?? '[]'
+    return new Offenders(options, path, z.array(Entry).parse(JSON.parse(stored)))
+  } catch (err) {
+    options.log.warn({ err, path }, 'the record of offenders is unreadable; starting without it')
+    return new Offenders(options, path, [])
+  }
 }
 
-/** A new limit replaces a pod, and changes the generation of a Unit. Either gets a new key. */
-export function keyOfSubject(subject: Subject): string {
-  return 'pod' in subject ? uidOf(subject.pod) : `${uidOf(subject.unit)} ${subject.unit.metadata.generation}`
-}
+export class Offenders {
+  readonly #options: OffendersOptions
+  readonly #path: string
+  /** Oldest first. */
+  readonly #entries: Map<string, Entry>
+  readonly #listeners = new Set<() => void>()
+  readonly #serializeWrites = limiter(1)
 
-function nameWorkload(subject: Subject): string {
-  if ('unit' in subject) return `/${Unit.kind}/${subject.unit.metadata.name}`
-  const owner = ownerChain(subject.pod).at(-1)
-  return `${subject.pod.metadata.namespace}/${owner?.kind}/${owner?.name}`
-}
-
-export function createOffenders(events: Pick<EventRecorder, 'record'>): Offenders {
-  /** By workload and resource, oldest first. */
-  const reports = new Map<string, Report>()
-  const holds = new Map<string, Hold>()
-  const listeners: (() => void)[] = []
-  const notify = (): void => {
-    for (const listener of listeners) listener()
+  constructor(options: OffendersOptions, path: string, entries: readonly Entry[]) {
+    this.#options = options
+    this.#path = path
+    this.#entries = new Map(entries.map((entry) => [keyOfEntry(entry), entry]))
   }
 
-  function report(subject: Subject, offense: Offense): void {
-    const workload = nameWorkload(subject)
-    const key = `${workload} ${offense.resource}`
-    const earlier = reports.get(key)?.offender
-    const isRepeated = offense.action === 'Throttled' && earlier?.action === offense.action
-    const offender = isRepeated ? earlier : { workload, ...offense, time: new Date().toISOString() }
-    if (!isRepeated) reports.delete(key)
-    reports.set(key, { offender, subjectKey: keyOfSubject(subject), lastSeenMs: performance.now() })
-    if (isRepeated) return
+  /** Starts the workload's backoff, unless it was only throttled. With `filled`, it also waits for `release`. */
+  report(subject: Subject, offense: Offense, filled?: FilledLocation): void {
+    const nowMs = this.#nowMs()
+    const subjectKey = keyOfSubject(subject)
+    const key = keyOfEntry({ subjectKey, offender: offense })
+    const earlier = this.#entries.get(key)
+    if (offense.action === 'Throttled' && earlier && this.#continuesThrottling(key, earlier)) return
+    const offender = { workload: nameWorkload(subject), ...offense, time: new Date(nowMs).toISOString() }
+    const identity = { isUnit: 'unit' in subject, subjectKey, template: templateOf(subject) }
+    this.#entries.delete(key)
+    this.#entries.set(key, { offender, ...identity, atMs: nowMs, repeats: this.#countRepeats(earlier), filled })
+    for (const oldest of [...this.#entries.keys()].slice(0, -MAX_ENTRIES)) this.#entries.delete(oldest)
+    this.#recordEvent(subject, offense)
+    this.#commit()
+  }
+
+  /** The reports for the Machine's status. That of a stopped workload ends when it is released. */
+  list(): Offender[] {
+    const present = [...this.#entries.values()].filter(({ absentSinceMs }) => absentSinceMs === undefined)
+    const current = present.filter(({ offender, filled }) => offender.action !== 'Stopped' || filled)
+    return current.map(({ offender }) => offender).slice(-MAX_REPORTS)
+  }
+
+  /** The entries of the workloads that are stopped, or in their backoff. */
+  listHeld(): Entry[] {
+    return [...this.#entries.values()].filter((entry) => entry.filled || this.findBackoff(entry))
+  }
+
+  findBackoff({ offender, atMs, repeats }: Entry): Backoff | undefined {
+    const { action, used, resource } = offender
+    const delayMs = backoffMs(BACKOFF, repeats)
+    // The clock may have been set back.
+    if (action === 'Throttled' || Math.abs(this.#nowMs() - atMs) >= delayMs) return undefined
+    const message = `killed, because it used ${used} of the machine's ${resource}; it restarts after ${delayMs / 1_000} s`
+    return { message, untilMs: atMs + delayMs }
+  }
+
+  /** Why the Unit must not run. A change of its spec ends that. */
+  findUnitHold(unit: Readonly<Unit>): string | undefined {
+    const subjectKey = keyOfSubject({ unit })
+    const entry = this.listHeld().findLast((each) => each.subjectKey === subjectKey)
+    return entry && (entry.filled?.message ?? this.findBackoff(entry)?.message)
+  }
+
+  /** Lets a workload that has waited for room start again. */
+  release(entry: Entry): void {
+    const key = keyOfEntry(entry)
+    if (this.#entries.get(key) !== entry) return
+    this.#entries.set(key, { ...entry, filled: undefined })
+    this.#commit()
+  }
+
+  /** Drops the entries that are old, and those of workloads that are gone or have changed. */
+  prune({ pods, units }: PresentWorkloads): void {
+    if (isUnstored(this.#path)) this.#store()
+    if (this.#entries.size === 0) return
+    const nowMs = this.#nowMs()
+    const subjects: Subject[] = [...(pods ?? []).map((pod) => ({ pod })), ...(units ?? []).map((unit) => ({ unit }))]
+    const templates = new Set(subjects.map(templateOf))
+    let hasChanged = false
+    for (const [key, entry] of this.#entries) {
+      const isKnown = (entry.isUnit ? units : pods) !== undefined
+      const aged = age(entry, isKnown ? templates.has(entry.template) : undefined, nowMs)
+      if (aged) this.#entries.set(key, aged)
+      else this.#entries.delete(key)
+      hasChanged ||= aged !== entry
+    }
+    if (hasChanged) this.#commit()
+  }
+
+  /** Calls `onChange` after each change, until the returned function is called. The end of a backoff is no change. */
+  subscribe(onChange: () => void): () => void {
+    this.#listeners.add(onChange)
+    return () => void this.#listeners.delete(onChange)
+  }
+
+  /** Resolves when the changes so far have been written, or have failed. */
+  flush(): Promise<void> {
+    return this.#serializeWrites(async () => undefined)
+  }
+
+  #nowMs(): number {
+    return (this.#options.clock ?? systemClock).now().getTime()
+  }
+
+  /** Throttling is reported once, and must not end the backoff of a kill. */
+  #continuesThrottling(key: string, earlier: Entry): boolean {
+    if (earlier.offender.action !== 'Throttled') return this.findBackoff(earlier) !== undefined
+    this.#entries.set(key, { ...earlier, atMs: this.#nowMs() })
+    return true
+  }
+
+  /** A kill during the backoff is of a process that systemd had restarted before the agent stopped the Unit. */
+  #countRepeats(earlier: Entry | undefined): number {
+    if (earlier === undefined || earlier.offender.action === 'Throttled') return 0
+    if (this.#nowMs() - earlier.atMs > BACKOFF_RESET_MS) return 0
+    return this.findBackoff(earlier) ? earlier.repeats : earlier.repeats + 1
+  }
+
+  #recordEvent(subject: Subject, { used, resource, action }: Offense): void {
     const type = 'pod' in subject ? { apiVersion: 'v1', kind: 'Pod' } : { apiVersion: Unit.apiVersion, kind: Unit.kind }
-    const message = `used ${offense.used} of the machine's ${offense.resource}, and was ${offense.action.toLowerCase()}`
-    events.record(
-      { ...type, metadata: objectOf(subject).metadata },
-      { type: 'Warning', reason: 'ExcessiveUse', message },
-    )
-    notify()
+    const message = `used ${used} of the machine's ${resource}, and was ${action.toLowerCase()}`
+    const { metadata } = objectOf(subject)
+    this.#options.events.record({ ...type, metadata }, { type: 'Warning', reason: 'ExcessiveUse', message })
   }
 
-  function prune(present: readonly Subject[]): void {
-    if (reports.size === 0 && holds.size === 0) return
-    const keys = new Set(present.map(keyOfSubject))
-    for (const key of holds.keys()) if (!keys.has(key)) holds.delete(key)
-    const outdated = [...reports].filter(
-      ([, { subjectKey, lastSeenMs }]) => !keys.has(subjectKey) || performance.now() - lastSeenMs > REPORT_MS,
-    )
-    for (const [key] of outdated) reports.delete(key)
-    if (outdated.length > 0) notify()
+  #commit(): void {
+    for (const listener of this.#listeners) listener()
+    this.#store()
   }
 
-  return {
-    report,
-    prune,
-    withdraw: (subject, resource) => {
-      if (reports.delete(`${nameWorkload(subject)} ${resource}`)) notify()
-    },
-    list: () => Array.from(reports.values(), ({ offender }) => offender).slice(-MAX_REPORTS),
-    hold: (unit, hold) => {
-      holds.set(keyOfSubject({ unit }), hold)
-      notify()
-    },
-    findHold: (unit) => {
-      const key = keyOfSubject({ unit })
-      if (holds.get(key)?.isOver()) holds.delete(key)
-      return holds.get(key)?.message
-    },
-    subscribe: (onChange) => void listeners.push(onChange),
+  /** The disk may be full, so nothing waits for the write, and `prune` repeats one that has failed. */
+  #store(): void {
+    const write = (): Promise<void> => writeRecordFile(this.#path, JSON.stringify([...this.#entries.values()]))
+    this.#serializeWrites(write).catch((err: unknown) => this.#options.log.debug({ err }, 'offenders not recorded'))
   }
+}
+
+/** Returns the same entry if nothing has changed, and undefined if it has expired. */
+function age(entry: Entry, isPresent: boolean | undefined, nowMs: number): Entry | undefined {
+  const { atMs, absentSinceMs, filled } = entry
+  if (filled === undefined && nowMs - atMs > REPORT_MS) return undefined
+  if (absentSinceMs === undefined) return isPresent === false ? { ...entry, absentSinceMs: nowMs } : entry
+  if (isPresent) return { ...entry, absentSinceMs: undefined }
+  return nowMs - absentSinceMs < SUCCESSION_MS ? entry : undefined
+}
+
+function keyOfEntry({ subjectKey, offender }: { subjectKey: string; offender: Pick<Offender, 'resource'> }): string {
+  return `${subjectKey} ${offender.resource}`
 }

@@ -2,11 +2,14 @@
 import type { Supply } from './readings.ts'
 
 /** A pod or a Unit, on the scale that both share. */
-export interface Consumer {
+export interface Usage {
   readonly used: number
   readonly requested: number
   /** A Unit has 0, like a pod without a priority class. */
   readonly priority: number
+}
+
+export interface Consumer extends Usage {
   /** False for Units, and for static and system pods. */
   readonly isEvictable: boolean
   /** Whether it has taken more memory since the machine began to run low. */
@@ -46,8 +49,13 @@ const TASK_THRESHOLD_SHARE = 0.1
 const MAX_CONTAINER_TASKS = 16_384
 const CONTAINER_TASK_SHARE = 0.75
 
-export function isMemoryLow({ available, threshold }: Pick<MemoryState, 'available' | 'threshold'>): boolean {
-  return available < LOW_THRESHOLDS * threshold
+/** Below this level, the guard measures stalls and growth. */
+export function lowMemoryLevel({ threshold }: Pick<MemoryState, 'threshold'>): number {
+  return LOW_THRESHOLDS * threshold
+}
+
+export function isMemoryLow(state: Pick<MemoryState, 'available' | 'threshold'>): boolean {
+  return state.available < lowMemoryLevel(state)
 }
 
 /** A machine that has swap left may run well with little available memory, so only its stalls count. */
@@ -58,29 +66,42 @@ export function findMemoryShortage(state: MemoryState): MemoryShortage | undefin
   return isMemoryLow(state) && (isBudgetUsed || stallShare >= THRASHING_STALL_SHARE) ? 'Imminent' : undefined
 }
 
+function excessOf({ used, requested }: Usage): number {
+  return used - requested
+}
+
+function isOffender(usage: Usage, capacity: number): boolean {
+  return excessOf(usage) >= OFFENDER_SHARE * capacity
+}
+
+/**
+ * The first is stopped first. Offenders rank by their excess alone, so that no priority protects a leak. The others
+ * follow in the kubelet's order: those that exceed their request, then the lowest priority, then the largest excess.
+ */
+export function rankConsumers<T extends Usage>(consumers: readonly T[], capacity = Number.POSITIVE_INFINITY): T[] {
+  const byExcess = (a: T, b: T): number => excessOf(b) - excessOf(a)
+  const inKubeletOrder = (a: T, b: T): number =>
+    Number(excessOf(b) > 0) - Number(excessOf(a) > 0) || a.priority - b.priority || byExcess(a, b)
+  const offenders = consumers.filter((each) => isOffender(each, capacity))
+  const others = consumers.filter((each) => !isOffender(each, capacity))
+  return [...offenders.sort(byExcess), ...others.sort(inKubeletOrder)]
+}
+
 /**
  * An offender is killed, so that its leak does not travel. Without one, the machine is merely overfull, and a pod is
- * evicted in the kubelet's order. An imminent shortage stops only a workload that still grows: a large database
- * may stay that close to the threshold for good.
+ * evicted. An imminent shortage stops only a workload that still grows: a large database may stay that close to the
+ * threshold for good.
  */
 export function chooseForMemory<T extends Consumer>(
   consumers: readonly T[],
   shortage: MemoryShortage,
   capacity: number,
 ): Verdict<T> | undefined {
-  const excess = ({ used, requested }: T): number => used - requested
-  const isOffender = (consumer: T): boolean => excess(consumer) >= OFFENDER_SHARE * capacity
-  const [consumer] = consumers
-    .filter((each) => each.isEvictable || excess(each) >= NEGLIGIBLE_SHARE * capacity)
+  const candidates = consumers
+    .filter((each) => each.isEvictable || excessOf(each) >= NEGLIGIBLE_SHARE * capacity)
     .filter(({ isGrowing }) => shortage === 'Exhausted' || isGrowing)
-    .sort(
-      (a, b) =>
-        Number(isOffender(b)) - Number(isOffender(a)) ||
-        Number(excess(b) > 0) - Number(excess(a) > 0) ||
-        a.priority - b.priority ||
-        excess(b) - excess(a),
-    )
-  return consumer && { consumer, action: consumer.isEvictable && !isOffender(consumer) ? 'Evict' : 'Kill' }
+  const [consumer] = rankConsumers(candidates, capacity)
+  return consumer && { consumer, action: consumer.isEvictable && !isOffender(consumer, capacity) ? 'Evict' : 'Kill' }
 }
 
 export function areTasksShort({ available, capacity }: Supply): boolean {

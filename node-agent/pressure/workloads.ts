@@ -1,4 +1,5 @@
 /** The running pods and Units of the machine, in one form, with their cgroups. */
+import { join } from 'node:path'
 import { ONE } from '../../crds/kind/amounts.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
@@ -8,11 +9,13 @@ import { isEssentialHostUnit } from '../../crds/unit/unit-name.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { tryKill } from '../../lib/os/signals.ts'
 import { uidOf } from '../bound-objects.ts'
-import { isRunning, type ObservedPod } from '../pods/observed-pod.ts'
+import { emptyObservedPod, isRunning, type ObservedPod } from '../pods/observed-pod.ts'
 import { type Eviction, isCritical } from '../pods/pressure/policy.ts'
-import { type Cgroups, type Group, parseProcCgroup } from '../stats/cgroups.ts'
+import { type Cgroups, type Group, openCgroups, parseProcCgroup } from '../stats/cgroups.ts'
 import { unitNameOf } from '../units/bound-units.ts'
-import type { Subject } from './offenders.ts'
+import type { Slices } from '../units/driver.ts'
+import type { PresentWorkloads } from './offenders.ts'
+import type { Subject } from './subjects.ts'
 
 /** The pod reconciler provides this while it is connected to Docker. */
 export interface PodControl {
@@ -30,12 +33,74 @@ export interface Member {
 export interface Workload {
   readonly subject: Subject
   readonly members: readonly Member[]
-  readonly requestedBytes: number
+  /** Bytes of memory. */
+  readonly requested: number
   readonly priority: number
   readonly isEvictable: boolean
 }
 
-export function listPodWorkloads(pods: PodControl | undefined): Workload[] {
+export interface Measured extends Workload {
+  readonly used: number
+  readonly largest: Member
+}
+
+interface WorkloadSources {
+  /** Absent without the system instance of systemd. Only pods are watched then. */
+  readonly slices: Slices | undefined
+  readonly pods: () => PodControl | undefined
+  /** Undefined until the Units have been listed. */
+  readonly units: () => readonly Readonly<Unit>[] | undefined
+}
+
+/** All guards see the machine through this. It reads only /proc and the cgroups, so it works while Docker hangs. */
+export class Workloads {
+  readonly cgroups: Cgroups = openCgroups()
+  readonly slices: Slices | undefined
+  readonly #sources: WorkloadSources
+
+  constructor(sources: WorkloadSources) {
+    this.slices = sources.slices
+    this.#sources = sources
+  }
+
+  /** Running or not. A Unit that configures a service of the host, such as Docker, is not a workload. */
+  listPresent(): PresentWorkloads {
+    const units = this.slices ? this.#sources.units() : []
+    const workloadUnits = units?.filter((unit) => !isEssentialHostUnit(unitNameOf(unit)))
+    return { pods: this.#sources.pods()?.list(), units: workloadUnits }
+  }
+
+  listRunning(): Workload[] {
+    const { units = [] } = this.listPresent()
+    const pods = listPodWorkloads(this.#sources.pods())
+    if (this.slices === undefined || units.length === 0) return pods
+    return [...pods, ...listUnitWorkloads(units, this.cgroups.units(this.slices.root))]
+  }
+
+  measure(readUsage: (group: Group) => number): Measured[] {
+    return this.listRunning().flatMap((workload) => {
+      const members = workload.members.map((member) => ({ member, used: readUsage(member.group) }))
+      const [largest] = members.sort((a, b) => b.used - a.used)
+      const used = members.reduce((sum, each) => sum + each.used, 0)
+      return largest ? { ...workload, used, largest: largest.member } : []
+    })
+  }
+
+  observe(pod: Readonly<Pod>): ObservedPod {
+    return this.#sources.pods()?.observed().get(uidOf(pod)) ?? emptyObservedPod(uidOf(pod))
+  }
+
+  evict(pod: Readonly<Pod>, message: string): void {
+    this.#sources.pods()?.evict({ pod, message, isPressureVictim: true })
+  }
+
+  /** `names` are the slice and its ancestors, outermost first. */
+  findSlice(...names: string[]): Group {
+    return () => this.slices && join(this.slices.root, ...names)
+  }
+}
+
+function listPodWorkloads(pods: PodControl | undefined): Workload[] {
   const observed = pods?.observed()
   return (pods?.list() ?? []).flatMap((pod) => {
     const members = [...(observed?.get(uidOf(pod))?.containers ?? [])].flatMap(([container, [run]]) => {
@@ -44,9 +109,9 @@ export function listPodWorkloads(pods: PodControl | undefined): Workload[] {
       return run && text.includes(run.id) ? { container, group: findContainerGroup(text, run.id) } : []
     })
     if (members.length === 0) return []
-    const requestedBytes = Number((podAmounts(pod, 'requests').get('memory') ?? 0n) / ONE)
+    const requested = Number((podAmounts(pod, 'requests').get('memory') ?? 0n) / ONE)
     const priority = pod.spec.priority ?? 0
-    return { subject: { pod }, members, requestedBytes, priority, isEvictable: !isCritical(pod) }
+    return { subject: { pod }, members, requested, priority, isEvictable: !isCritical(pod) }
   })
 }
 
@@ -60,13 +125,12 @@ function findContainerGroup(procCgroup: string, id: string): Group {
   }
 }
 
-/** `groups` are by unit name. A Unit that configures a service of the host, such as Docker, is not a workload. */
-export function listUnitWorkloads(units: readonly Readonly<Unit>[], groups: ReadonlyMap<string, Group>): Workload[] {
+/** `groups` are by unit name. */
+function listUnitWorkloads(units: readonly Readonly<Unit>[], groups: ReadonlyMap<string, Group>): Workload[] {
   return units.flatMap((unit) => {
-    const unitName = unitNameOf(unit)
-    const group = isEssentialHostUnit(unitName) ? undefined : groups.get(unitName)
-    const requestedBytes = quantityNumber(unit.spec.resources?.requests?.memory ?? 0)
-    return group ? { subject: { unit }, members: [{ group }], requestedBytes, priority: 0, isEvictable: false } : []
+    const group = groups.get(unitNameOf(unit))
+    const requested = quantityNumber(unit.spec.resources?.requests?.memory ?? 0)
+    return group ? { subject: { unit }, members: [{ group }], requested, priority: 0, isEvictable: false } : []
   })
 }
 

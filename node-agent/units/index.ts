@@ -47,7 +47,7 @@ export interface UnitsOptions
   readonly exclusive: Exclusive
   readonly stateCopies: StateGate
   readonly isInRotation: IsInRotation
-  readonly offenders?: Pick<Offenders, 'findHold' | 'subscribe'>
+  readonly offenders?: Pick<Offenders, 'findUnitHold' | 'subscribe'>
   /** Static Units, which run regardless of the API server. */
   readonly staticUnits: StaticObjectSource<Unit>
   readonly log: Logger
@@ -122,7 +122,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
     },
     stateCopies: options.stateCopies,
     isInRotation: options.isInRotation,
-    findHold: options.offenders?.findHold,
+    findHold: (unit) => options.offenders?.findUnitHold(unit),
     isOnline: () => isOnline,
     sources: sources.resolve,
     onReconciled: statusWriter.update,

@@ -1,4 +1,4 @@
-// extended, deadline: 480 s
+// extended, deadline: 600 s
 /** Writers fill the small disk of a machine, beside a database that has more data than they do and writes a little. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -186,14 +186,18 @@ step('the tenant gives up the data of a stopped writer', async () => {
   assert.equal(await listBystanders(), bystanders)
 })
 
-step('a pod that fills its writable layer is evicted', async () => {
-  await deploy('scratch', writeOnce('/tmp', UPLOAD), true)
-  await waitForPod('scratch', ({ status }) => status?.reason === 'Evicted')
-  await waitFor('status names the writer', async () => /scratch.*ephemeral-storage=/s.test(await run(['status'])))
-  await kubectl('delete', 'deployment/scratch')
-  await waitForPressure('False')
-  assert.equal(await listBystanders(), bystanders)
-})
+for (const [place, directory] of Object.entries({ 'writable layer': '/tmp', emptyDir: '/data' }))
+  step(`a pod that fills its ${place} loses it, and restarts on the same machine after a backoff`, async () => {
+    await deploy('scratch', writeOnce(directory, UPLOAD), false)
+    const stopped = await waitForPod('scratch', (pod) => findHold(pod)?.includes('restarts after 10 s'))
+    await waitFor('status names the writer', async () => /scratch.*ephemeral-storage/s.test(await run(['status'])))
+    // It writes again only if its files are gone.
+    const again = await waitForPod('scratch', (pod) => findHold(pod)?.includes('restarts after 20 s'))
+    assert.is(again.metadata.uid, stopped.metadata.uid)
+    await kubectl('delete', 'deployment/scratch', '--cascade=foreground')
+    await waitForPressure('False')
+    assert.equal(await listBystanders(), bystanders)
+  })
 
 step('when a file of the host fills the disk, nothing is stopped', async () => {
   await onMachine('fallocate -l $(($(df --output=avail -m /var | tail -1) - 100))M /var/download')

@@ -8,6 +8,7 @@ import { findUnmountedData } from '../../../lib/workloads/container-files.ts'
 import { isPersistent } from '../../../lib/workloads/persistent-mounts.ts'
 import { isStaticUid, uidOf } from '../../bound-objects.ts'
 import { significantAmount } from '../../pressure/disk/policy.ts'
+import { rankConsumers } from '../../pressure/policy.ts'
 import { formatAmount, type Shortage, SIGNALS } from './thresholds.ts'
 import type { DiskUsage } from './usage.ts'
 
@@ -55,27 +56,19 @@ export function exceededLimit({ spec }: Readonly<Pod>, usage: DiskUsage): string
   return `Pod ephemeral local storage usage exceeds the total limit of containers ${formatAmount('nodefs.available', limit)}.`
 }
 
-/**
- * The first is evicted first: pods that use more than they request, then the lowest priority, then the largest excess.
- * QoS follows from this: a BestEffort pod always exceeds its request, and a Guaranteed pod cannot exceed it in memory.
- */
-export function rankForEviction(candidates: readonly Candidate[], { signal }: Shortage): Candidate[] {
-  const { resource } = SIGNALS[signal]
-  const evictionMessage = ({ pod, usedBytes }: Candidate) => usedBytes - amountOf(pod.spec, 'requests', resource)
-  const exceeds = (one: Candidate) => Number(resource === 'inodes' || evictionMessage(one) > 0)
-  const priority = ({ pod }: Candidate) => pod.spec.priority ?? 0
-  return candidates.toSorted(
-    (a, b) => exceeds(b) - exceeds(a) || priority(a) - priority(b) || evictionMessage(b) - evictionMessage(a),
-  )
-}
-
 /** Undefined unless evictions can end the shortage. A pod that would free little is never chosen. */
 export function chooseDiskVictim(candidates: readonly Candidate[], shortage: Shortage): Candidate | undefined {
   const { signal, threshold, available } = shortage
   const least = significantAmount({ resource: SIGNALS[signal].resource === 'inodes' ? 'inodes' : 'disk', threshold })
   const useful = candidates.filter(({ usedBytes }) => usedBytes >= least)
   const freed = useful.reduce((sum, { usedBytes }) => sum + usedBytes, 0)
-  return available + freed >= threshold ? rankForEviction(useful, shortage)[0] : undefined
+  if (available + freed < threshold) return undefined
+  const usages = useful.map((candidate) => {
+    const { spec } = candidate.pod
+    const requested = amountOf(spec, 'requests', SIGNALS[signal].resource)
+    return { candidate, used: candidate.usedBytes, requested, priority: spec.priority ?? 0 }
+  })
+  return rankConsumers(usages)[0]?.candidate
 }
 
 /** Its replacement could not start on another machine, or would start there without its data. */

@@ -13,6 +13,7 @@ import type { Engine } from '../engine.ts'
 import { isRunning, latestRuns, type ObservedPod } from '../observed-pod.ts'
 import type { PodVolume } from '../plan.ts'
 import { volumesDirectory } from '../volumes/pod-directories.ts'
+import { listEmptyDirs } from '../volumes/types/empty-dir.ts'
 
 /** Bytes by name. */
 export interface DiskUsage {
@@ -54,12 +55,8 @@ export async function emptyDirUsage(
 
 /** The pod's emptyDirs on disk, and the writable layers of its running containers if they are overlays. Needs no Docker. */
 export function listEphemeralDirectories(pod: Readonly<Pod>, observed: ObservedPod, dataDir: string): string[] {
-  const emptyDirs = (pod.spec.volumes ?? []).filter(({ emptyDir }) => emptyDir && !emptyDir.medium)
   const running = latestRuns(observed).filter((run) => isRunning(run) && !observed.sandboxes.includes(run))
-  return [
-    ...emptyDirs.map(({ name }) => join(volumesDirectory(dataDir, uidOf(pod)), name)),
-    ...running.flatMap(({ pid }) => findUpperDirectory(pid) ?? []),
-  ]
+  return [...listEmptyDirs(dataDir, pod), ...running.flatMap(({ pid }) => findUpperDirectory(pid) ?? [])]
 }
 
 function findUpperDirectory(pid: number): string | undefined {

@@ -18,6 +18,7 @@ import { type ImageVolumesRequest, mountImageVolumes } from './image-volumes.ts'
 import { type MountsRequest, prepareMounts, type VolumeMount } from './mounts.ts'
 import { podDirectory, repairPodDirectory } from './pod-directories.ts'
 import { unstageSubPaths } from './sub-path.ts'
+import { listEmptyDirs } from './types/empty-dir.ts'
 import { findVolumeType, VOLUME_TYPES } from './types/index.ts'
 
 export interface Volumes {
@@ -29,6 +30,8 @@ export interface Volumes {
   mountImageVolumes(request: ImageVolumesRequest): Promise<MountSettings[]>
   /** Updates the files of the volumes that have been set up. */
   refresh(sources: FileSources): Promise<void>
+  /** Deletes the emptyDirs on disk of a pod that is not running. Its next start recreates them. */
+  clearEmptyDirs(pod: Readonly<Pod>): Promise<void>
   /** Removes everything that is left of a pod's volumes, except persistent data. */
   forget(uid: string): Promise<void>
 }
@@ -71,6 +74,11 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
         const { pod } = sources.downwardApi
         for (const volume of pod.spec.volumes ?? [])
           await findVolumeType(volume).refresh?.({ ...host, pod, volume, sources })
+      }),
+    clearEmptyDirs: (pod) =>
+      serialize(uidOf(pod), async () => {
+        await unstageSubPaths(uidOf(pod))
+        for (const directory of listEmptyDirs(dataDir, pod)) await rm(directory, { recursive: true, force: true })
       }),
     forget: (uid) =>
       serialize(uid, async () => {

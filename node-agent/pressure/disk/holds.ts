@@ -1,10 +1,30 @@
-/** What the pod reconciler needs to know of the workloads that were stopped for filling a disk. */
+/** What the record of offenders and the pod reconciler know of the workloads that were stopped for filling a disk. */
+import * as z from 'zod'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 
+/** The directory or file through which a stopped workload has filled a disk. */
+export const FilledLocation = z.object({
+  type: z.enum(['data', 'ephemeral', 'hostPath', 'file', 'journal']),
+  path: z.string(),
+  claim: z.string().optional(),
+  /** Changes when the directory is replaced. */
+  key: z.string(),
+  /** See `keyOfLevel`. */
+  levelKey: z.string(),
+  message: z.string(),
+})
+export type FilledLocation = z.output<typeof FilledLocation>
+
+/** Why the machine keeps a pod's containers stopped for now. */
+export interface PodHold {
+  readonly message: string
+  /** Set if the pod has filled its ephemeral storage. That is discarded, and the pod starts again at this time. */
+  readonly restartsAtMs?: number
+}
+
 export interface DiskWriters {
-  /** Why the pod must not run. */
-  findHold(pod: Readonly<Pod>): string | undefined
+  findHold(pod: Readonly<Pod>): PodHold | undefined
   hasHolds(): boolean
-  /** Calls `onChange` when a hold begins or ends, until the returned function is called. */
+  /** Calls `onChange` when a hold begins or is released, until the returned function is called. */
   subscribe(onChange: () => void): () => void
 }

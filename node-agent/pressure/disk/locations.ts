@@ -8,22 +8,24 @@ import { volumeClaimName } from '../../../crds/kubernetes/pod/sources.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
+import { findComposeService } from '../../../lib/workloads/container-files.ts'
 import { listPersistentMounts } from '../../../lib/workloads/persistent-mounts.ts'
 import { latestRuns, type ObservedPod } from '../../pods/observed-pod.ts'
 import { containersOf } from '../../pods/plan.ts'
 import { listEphemeralDirectories } from '../../pods/pressure/usage.ts'
 import { requireResponsive } from '../../pods/volumes/responsive.ts'
-import type { Subject } from '../offenders.ts'
+import type { Subject } from '../subjects.ts'
+import type { FilledLocation } from './holds.ts'
 import type { Measurable } from './policy.ts'
 
 /** A place that a workload writes to, as its spec or its processes name it. */
 export interface Target {
   readonly path: string
-  /** `ephemeral` is deleted with its pod. `hostPath` may also have files of others. `file` is open in a process. */
-  readonly type: 'data' | 'ephemeral' | 'hostPath' | 'file' | 'journal'
+  /** `ephemeral` may be discarded. `hostPath` may also have files of others. `file` is open in a process. */
+  readonly type: FilledLocation['type']
   /** Absent for the journal, which all Units share. */
   readonly subject?: Subject
-  readonly claim?: string
+  readonly claim?: string | undefined
   /** The link in /proc, through which an open file is reached even if it is deleted or private. */
   readonly descriptor?: string
 }
@@ -71,9 +73,11 @@ export function listContainerTargets(pod: Readonly<Pod>, observed: ObservedPod, 
   const volumes = latestRuns(observed).flatMap(({ anonymousVolumes = [] }) => anonymousVolumes)
   const logs = latestRuns(observed).flatMap(({ logPath }) => (logPath ? dirname(logPath) : []))
   const ephemeral = [...listEphemeralDirectories(pod, observed, dataDir), ...logs]
+  // Compose keeps a container's files until it is recreated, so they may be the user's data.
+  const type = findComposeService(pod) === undefined ? 'ephemeral' : 'data'
   return [
     ...volumes.map(({ source }): Target => ({ path: source, type: 'data', subject })),
-    ...ephemeral.map((path): Target => ({ path, type: 'ephemeral', subject })),
+    ...ephemeral.map((path): Target => ({ path, type, subject })),
   ]
 }
 
@@ -149,8 +153,8 @@ async function inspect(target: Target): Promise<Location[]> {
 }
 
 /** Whether a directory with data has been deleted or replaced, as by `flotilla volume reset`. */
-export async function isReplaced(location: Location): Promise<boolean> {
-  if (location.type === 'file' || location.type === 'ephemeral') return false
+export async function isReplaced(location: FilledLocation): Promise<boolean> {
+  if (location.type === 'file') return false
   try {
     const [current] = await withDeadline(undefined, STAT_MS, () => inspect(location))
     return current?.key !== location.key

@@ -1,24 +1,22 @@
 /** Tells the owner of a stopped writer what it wrote to, and how to free space. Pure. */
 import { formatAmount } from '../../pods/pressure/thresholds.ts'
-import type { Subject } from '../offenders.ts'
-import type { Location } from './locations.ts'
+import type { Subject } from '../subjects.ts'
+import type { Target } from './locations.ts'
 import { type Level, recoveryLevel } from './policy.ts'
 
 export function formatDiskAmount({ resource }: Level, amount: number): string {
   return formatAmount(resource === 'disk' ? 'nodefs.available' : 'nodefs.inodesFree', Math.ceil(amount))
 }
 
-export function describeHold(subject: Subject, location: Location, level: Level, machineName: string): string {
-  const { claim, path, type } = location
+export function describeHold(subject: Subject, location: Target, level: Level, machineName: string): string {
+  const { claim, path } = location
   const needed = `${formatDiskAmount(level, recoveryLevel(level))}${level.resource === 'inodes' ? ' inodes' : ''}`
-  if (type === 'ephemeral')
-    return `its predecessor was evicted for filling the disk; it starts after a backoff, when ${needed} are free`
   const cause = `stopped, because it was filling the disk through ${claim ? `the claim ${claim}` : path}`
   const remedy = adviseOnFiles(subject, location, machineName)
   return `${cause}; it starts again when ${needed} are free. To free space, run ${remedy}`
 }
 
-function adviseOnFiles(subject: Subject, { type, path, claim }: Location, machineName: string): string {
+function adviseOnFiles(subject: Subject, { type, path, claim }: Target, machineName: string): string {
   const onMachine = `flotilla exec ${machineName} --`
   if (type === 'journal') return `"${onMachine} journalctl --rotate --vacuum-size=100M"`
   if (type === 'file') return `"${onMachine} rm ${path}"`

@@ -3,7 +3,7 @@ import { run } from '../../../lib/os/command.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { fieldOf } from '../../stats/cgroups.ts'
 import { unitNameOf } from '../../units/bound-units.ts'
-import { keyOfSubject, type Subject } from '../offenders.ts'
+import { keyOfSubject, type Subject } from '../subjects.ts'
 import type { Location } from './locations.ts'
 import { isExplained, type Loss } from './policy.ts'
 

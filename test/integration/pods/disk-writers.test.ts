@@ -5,7 +5,8 @@ import * as assert from 'uvu/assert'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { openPressureMonitor } from '../../../node-agent/pods/pressure/monitor.ts'
 import { DiskGuard } from '../../../node-agent/pressure/disk/guard.ts'
-import { createOffenders } from '../../../node-agent/pressure/offenders.ts'
+import { openOffenders } from '../../../node-agent/pressure/offenders.ts'
+import { Workloads } from '../../../node-agent/pressure/workloads.ts'
 import { smallTmpfs } from '../../support/disks/small-disk.ts'
 import { log } from '../../support/log.ts'
 import { copyOn } from '../../support/objects/running-objects.ts'
@@ -22,7 +23,7 @@ function podWithClaim(name: string, claimName: string): Pod {
   return { metadata: { name, namespace: 'default', uid: name, ownerReferences }, spec } as unknown as Pod
 }
 
-test('the growing claim is held and named on a disk of its own, until its directory is replaced', async () => {
+test('the growing claim is held and named on a disk of its own, also after a restart, until its directory is replaced', async () => {
   await using disk = await smallTmpfs(64)
   const write = (path: string, mebibytes: number) =>
     writeFileSync(join(disk.directory, path), Buffer.alloc(mebibytes * 2 ** 20))
@@ -35,20 +36,32 @@ test('the growing claim is held and named on a disk of its own, until its direct
   const [db, uploads] = [podWithClaim('db-1', 'db'), podWithClaim('uploads-1', 'uploads')]
   const shared = { dataDir: tempDir(), listCopies: () => copies }
   const pressure = await openPressureMonitor({ ...shared, evictionHard: 'nodefs.available<24Mi' })
-  const offenders = createOffenders({ record: () => undefined })
   const control = { list: () => [db, uploads], observed: () => new Map(), evict: () => assert.unreachable() }
-  const workloads = { pods: () => control, listUnits: () => [], slices: undefined }
-  const guard = new DiskGuard({ ...shared, ...workloads, machineName: 'm1', pressure, offenders, log })
-  const stopping = new AbortController()
-  const running = guard.start(stopping.signal)
+  const workloads = new Workloads({ pods: () => control, units: () => [], slices: undefined })
+  const startAgent = async () => {
+    const offenders = await openOffenders({ ...shared, events: { record: () => undefined }, log })
+    const guard = new DiskGuard({ ...shared, workloads, machineName: 'm1', pressure, offenders, log })
+    const stopping = new AbortController()
+    const running = guard.start(stopping.signal)
+    const stop = async () => {
+      stopping.abort()
+      await running
+      await offenders.flush()
+    }
+    return { offenders, guard, stop }
+  }
+  let { offenders, guard, stop } = await startAgent()
   try {
     let count = 0
     const grow = (): string | undefined => {
       write(`uploads/${count++}`, 0.25)
-      return guard.findHold(uploads)
+      return guard.findHold(uploads)?.message
     }
     assert.match(await until(grow, { what: 'the writer is held', timeoutMs: 30_000 }), 'the claim uploads')
-    assert.match(guard.findHold(podWithClaim('uploads-2', 'uploads')) ?? '', 'kubectl debug uploads-2')
+    await stop()
+    ;({ offenders, guard, stop } = await startAgent())
+    const findSuccessorHold = () => guard.findHold(podWithClaim('uploads-2', 'uploads'))?.message
+    assert.match(findSuccessorHold() ?? '', 'the claim uploads')
     assert.is(guard.findHold(db), undefined)
     const reports = offenders.list().map(({ workload, action }) => `${workload} ${action}`)
     assert.equal(reports, ['default/ReplicaSet/uploads Stopped'])
@@ -56,8 +69,7 @@ test('the growing claim is held and named on a disk of its own, until its direct
     await until(() => !guard.hasHolds(), { what: 'the hold ends' })
     assert.equal(offenders.list(), [])
   } finally {
-    stopping.abort()
-    await running
+    await stop()
   }
 })
 

@@ -8,7 +8,7 @@ import { addPoint, findFillingDisk, type TrendPoint } from '../../../node-agent/
 import type { Location } from '../../../node-agent/pressure/disk/locations.ts'
 import { addSample, explainLoss, hasMoved, type Sample } from '../../../node-agent/pressure/disk/policy.ts'
 import { chooseWriter } from '../../../node-agent/pressure/disk/writers.ts'
-import { objectOf } from '../../../node-agent/pressure/offenders.ts'
+import { objectOf } from '../../../node-agent/pressure/subjects.ts'
 
 const test = suite('disk writers')
 const MIB = 2 ** 20

@@ -1,7 +1,9 @@
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { createOffenders } from '../../../node-agent/pressure/offenders.ts'
+import { openOffenders } from '../../../node-agent/pressure/offenders.ts'
 import {
   chooseForMemory,
   chooseForTasks,
@@ -11,7 +13,10 @@ import {
   planMemoryBudget,
   planTaskBudget,
 } from '../../../node-agent/pressure/policy.ts'
+import { type PodControl, Workloads } from '../../../node-agent/pressure/workloads.ts'
 import { confinementDropIns } from '../../../node-agent/units/confinement.ts'
+import { log } from '../../support/log.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('confinement of workloads')
 const MIB = 2 ** 20
@@ -33,6 +38,7 @@ const CHOICES: readonly [string, ReturnType<typeof pod>[], MemoryShortage, strin
   ['a leaking pod is killed in place', [pod('leak', 900), unit('db', 400)], 'Exhausted', 'Kill leak'],
   ['a request protects', [pod('db', 1_000, { requested: 900 }), unit('leak', 450)], 'Exhausted', 'Kill leak'],
   ['a priority protects no leak', [pod('leak', 1_300, { priority: 9 }), pod('shop', 50)], 'Exhausted', 'Kill leak'],
+  ['nor the larger of two', [pod('leak', 1_100, { priority: 9 }), pod('db', 500)], 'Exhausted', 'Kill leak'],
   ['an overfull machine evicts', [pod('a', 300, { priority: 9 }), pod('b', 200)], 'Exhausted', 'Evict b'],
   ['a small Unit is not blamed for the host', [unit('web', 40)], 'Exhausted', undefined],
   ['stalls spare a steady database', [pod('db', 1_400, { isGrowing: false })], 'Imminent', undefined],
@@ -85,15 +91,78 @@ test("a Unit's own settings stay, and the host's services are not confined", () 
   assert.equal([render('docker.service'), render('a.timer')], [undefined, undefined])
 })
 
-test('a change of the Unit ends its report and its hold', () => {
-  const offenders = createOffenders({ record: () => undefined })
-  const [before, after] = [unitOf('a.service', {}), unitOf('a.service', {}, 2)]
-  offenders.report({ unit: before }, { resource: 'memory', used: '1Gi', action: 'Killed' })
-  offenders.hold(before, { message: 'killed', isOver: () => false })
-  offenders.prune([{ unit: before }])
-  assert.equal([offenders.list()[0]?.workload, offenders.findHold(before)], ['/Unit/a.service', 'killed'])
-  offenders.prune([{ unit: after }])
-  assert.equal([offenders.list(), offenders.findHold(after)], [[], undefined])
+test('a pod-level request protects a pod like that of a container', () => {
+  const spec = { containers: [{ name: 'c' }], resources: { requests: { memory: '1Gi' } } }
+  // Any text of this process's cgroup stands in for the container's ID.
+  const containers = new Map([['c', [{ id: '/', pid: process.pid, state: 'running' }]]])
+  const control = {
+    list: () => [{ metadata: { uid: 'u' }, spec }],
+    observed: () => new Map([['u', { containers }]]),
+  } as unknown as PodControl
+  const workloads = new Workloads({ slices: undefined, pods: () => control, units: () => [] })
+  assert.is(workloads.listRunning()[0]?.requested, 1_024 * MIB)
+})
+
+const KILLED = { resource: 'memory', used: '1Gi', action: 'Killed' } as const
+const LEAK = unitOf('a.service', {})
+
+/** The agent's record, on a clock that the test advances. */
+function createRecord() {
+  const time = { ms: Date.now() }
+  const options = {
+    dataDir: tempDir(),
+    events: { record: () => undefined },
+    clock: { now: () => new Date(time.ms) },
+    log,
+  }
+  return { time, dataDir: options.dataDir, open: () => openOffenders(options) }
+}
+
+test('a change of the Unit ends its report and its hold', async () => {
+  const offenders = await createRecord().open()
+  const changed = unitOf('a.service', {}, 2)
+  offenders.report({ unit: LEAK }, KILLED)
+  offenders.prune({ pods: [], units: [LEAK] })
+  assert.is(offenders.list()[0]?.workload, '/Unit/a.service')
+  assert.match(offenders.findUnitHold(LEAK) ?? '', 'restarts after 10 s')
+  offenders.prune({ pods: [], units: [changed] })
+  assert.equal([offenders.list(), offenders.findUnitHold(changed)], [[], undefined])
+  await offenders.flush()
+})
+
+test('reports and backoffs outlast a restart of the agent, and then expire', async () => {
+  const { time, open } = createRecord()
+  const first = await open()
+  first.report({ unit: LEAK }, KILLED)
+  await first.flush()
+  const second = await open()
+  second.prune({ pods: undefined, units: undefined })
+  assert.equal(second.list(), JSON.parse(JSON.stringify(first.list())))
+  assert.match(second.findUnitHold(LEAK) ?? '', 'after 10 s')
+  time.ms += 10_000
+  assert.is(second.findUnitHold(LEAK), undefined)
+  second.report({ unit: LEAK }, KILLED)
+  assert.match(second.findUnitHold(LEAK) ?? '', 'after 20 s')
+  time.ms += 3_600_001
+  second.prune({ pods: [], units: [LEAK] })
+  assert.equal(second.list(), [])
+  await second.flush()
+})
+
+test('a clock that is set back does not prolong a backoff', async () => {
+  const { time, open } = createRecord()
+  const offenders = await open()
+  offenders.report({ unit: LEAK }, KILLED)
+  time.ms -= 86_400_000
+  assert.is(offenders.findUnitHold(LEAK), undefined)
+  await offenders.flush()
+})
+
+test('a damaged record does not keep the agent from starting', async () => {
+  const { dataDir, open } = createRecord()
+  mkdirSync(join(dataDir, 'agent'))
+  writeFileSync(join(dataDir, 'agent', 'offenders.json'), '[{"offen')
+  assert.equal((await open()).list(), [])
 })
 
 test.run()

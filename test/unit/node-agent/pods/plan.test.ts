@@ -86,6 +86,7 @@ function words(step: Step): string {
   if (step.do === 'make sandbox')
     return [`make sandbox #${step.attempt}`, ...step.firstContainers.map(({ container }) => container.name)].join(' + ')
   if (step.do === 'resize') return `resize ${step.name}`
+  if (step.do === 'discard') return `discard ${step.ids}`
   return step.do === 'forget' ? 'forget' : `${step.do} ${step.id}`
 }
 
@@ -395,18 +396,24 @@ test('the pod is requeued when its backoff expires', () => {
   assert.is(requeueAtMs, NOW + 9_000)
 })
 
+test('a pod that has filled its ephemeral storage loses it once, after it has stopped', () => {
+  const hold = { message: 'killed', restartsAtMs: NOW + 10_000 }
+  const plan = (seen: readonly Seen[]) => planPod({ ...view({ seen }), hold })
+  assert.equal(plan([SANDBOX, { name: 'web' }]).steps.map(words), ['stop web0'])
+  const stopped = plan([{ state: 'exited' }, ended('web', 137)])
+  assert.equal(stopped, { steps: [{ do: 'discard', ids: ['web0'] }], requeueAtMs: hold.restartsAtMs })
+  assert.equal(plan([{ state: 'exited' }, { ...ended('web', 137), isRemoved: true }]).steps, [])
+})
+
 test('a held pod is stopped without finishing, says why, and starts again when the hold ends', () => {
-  const hold = 'it was filling the disk'
+  const hold = { message: 'it was filling the disk' }
   const plan = (given: PodView) => planPod(given).steps.map(words)
   assert.equal(plan({ ...view({ seen: [SANDBOX, { name: 'web' }] }), hold }), ['stop web0'])
   assert.equal(plan({ ...view({}), hold }), [])
   const stopped = view({ seen: [{ state: 'exited' }, ended('web', 137)] })
   assert.equal(plan({ ...stopped, hold }), [])
   const { phase, containerStatuses } = computePodStatus({ ...stopped, hold }, { address: '10.0.0.1' })
-  assert.equal(
-    [phase, containerStatuses?.[0]?.state],
-    ['Running', { waiting: { reason: 'DiskExhausted', message: hold } }],
-  )
+  assert.equal([phase, containerStatuses?.[0]?.state], ['Running', { waiting: { reason: 'DiskExhausted', ...hold } }])
   assert.equal(plan(stopped), ['make sandbox #1'])
 })
 

@@ -1,0 +1,194 @@
+/**
+ * Stops the workload that is using up the machine's memory, before the kernel has to. If the kernel was faster, it
+ * names the workload that the kernel has killed.
+ */
+import { BACKGROUND_SLICE, WORKLOAD_SLICE } from '../../lib/os/slices.ts'
+import { pressureMessage } from '../pods/pressure/policy.ts'
+import { formatAmount } from '../pods/pressure/thresholds.ts'
+import type { Group } from '../stats/cgroups.ts'
+import type { GuardOptions } from './guard.ts'
+import {
+  chooseForMemory,
+  findMemoryShortage,
+  isMemoryLow,
+  type MemoryShortage,
+  type MemoryState,
+  rankConsumers,
+} from './policy.ts'
+import { readHeldMemory, readMemory, readMemoryLimit, readMemoryStallMs, readOomKillCount } from './readings.ts'
+import { keyOfSubject } from './subjects.ts'
+import { killCgroup, type Measured } from './workloads.ts'
+
+type MemoryLevel = Omit<MemoryState, 'stallShare'>
+
+/** The workload that ranked first while memory was falling fast. */
+interface Suspect {
+  readonly workload: Measured
+  readonly atMs: number
+  /** Whether the kernel has killed any process since then. */
+  isKillSeen: boolean
+}
+
+const MIB = 2 ** 20
+/** At the guard's pace, a fast leak is seen at least once below this level, before the kernel kills it. */
+const SUSPECT_LEVEL = 500 * MIB
+const SUSPECT_MS = 30_000
+const STALL_WINDOW_MS = 2_000
+const GROWTH_WINDOW_MS = 60_000
+const MIN_GROWTH_BYTES = 8 * MIB
+const MIN_BACKGROUND_BYTES = 16 * MIB
+/** The time that a killed or evicted workload gets to release its memory, before another is chosen. */
+const RELEASE_MS = { Kill: 1_000, Evict: 5_000 } as const
+/** An overfull machine stays so, whereas the memory of a process that is exiting belongs to no workload for a moment. */
+const EVICTION_DELAY_MS = 3_000
+/** While nothing can be stopped, measuring every workload at each check would only add load. */
+const IDLE_SHORTAGE_MS = 500
+
+export class MemoryGuard {
+  readonly #options: GuardOptions
+  #stalls: { readonly atMs: number; readonly totalsMs: readonly number[]; readonly share: number } | undefined
+  /** What each workload used when memory became low. */
+  #baseline: { readonly atMs: number; readonly used: ReadonlyMap<string, number> } | undefined
+  #suspect: Suspect | undefined
+  #lastAvailable = 0
+  /** The kernel's count of kills, as last read. It is not followed while the machine has plenty of memory. */
+  #oomKills: number | undefined
+  #shortSinceMs: number | undefined
+  #waitsUntilMs = 0
+
+  constructor(options: GuardOptions) {
+    this.#options = options
+  }
+
+  check(memory: MemoryLevel): void {
+    const nowMs = performance.now()
+    if (this.#suspect && nowMs - this.#suspect.atMs > SUSPECT_MS) this.#suspect = undefined
+    if (this.#suspect || memory.available < SUSPECT_LEVEL || isMemoryLow(memory)) this.#pollKernelKills()
+    else this.#oomKills = undefined
+    this.#reportKernelKill()
+    this.#noteSuspect(memory, nowMs)
+    if (isMemoryLow(memory)) this.#checkLowMemory({ ...memory, stallShare: this.#measureStalls(nowMs) }, nowMs)
+    else this.#forgetLowMemory()
+  }
+
+  #forgetLowMemory(): void {
+    this.#stalls = undefined
+    this.#baseline = undefined
+    this.#shortSinceMs = undefined
+  }
+
+  #wait(durationMs: number): void {
+    this.#waitsUntilMs = performance.now() + durationMs
+  }
+
+  #measure(): Measured[] {
+    return this.#options.workloads.measure((group) => this.#readUsedMemory(group))
+  }
+
+  #readUsedMemory(group: Group): number {
+    const { residentBytes, swapBytes } = readHeldMemory(this.#options.workloads.cgroups, group)
+    return residentBytes + swapBytes
+  }
+
+  #measureStalls(nowMs: number): number {
+    const { workloads } = this.#options
+    const last = this.#stalls
+    if (last && nowMs - last.atMs < STALL_WINDOW_MS) return last.share
+    const slices = [workloads.findSlice(WORKLOAD_SLICE), workloads.findSlice('system.slice')]
+    const totalsMs = slices.map((slice) => readMemoryStallMs(workloads.cgroups, slice))
+    const shares = last?.totalsMs.map((before, index) => ((totalsMs[index] ?? 0) - before) / (nowMs - last.atMs))
+    this.#stalls = { atMs: nowMs, totalsMs, share: Math.max(0, ...(shares ?? [])) }
+    return this.#stalls.share
+  }
+
+  #checkLowMemory(memory: MemoryState, nowMs: number): void {
+    const shortage = findMemoryShortage(memory)
+    this.#shortSinceMs = shortage ? (this.#shortSinceMs ?? nowMs) : undefined
+    if (shortage && nowMs >= this.#waitsUntilMs && !this.#killBackgroundWork()) this.#relieve(shortage, memory)
+    if (this.#baseline && nowMs - this.#baseline.atMs < GROWTH_WINDOW_MS) return
+    const used = new Map(this.#measure().map((each) => [keyOfSubject(each.subject), each.used]))
+    this.#baseline = { atMs: nowMs, used }
+  }
+
+  /** Flotilla's own work yields first. It reports its failure itself, and is retried. */
+  #killBackgroundWork(): boolean {
+    const { workloads, log } = this.#options
+    const { cgroups } = workloads
+    const background = workloads.findSlice(WORKLOAD_SLICE, BACKGROUND_SLICE)
+    const { residentBytes } = readHeldMemory(cgroups, background)
+    if (residentBytes < MIN_BACKGROUND_BYTES || cgroups.listProcesses(background).length === 0) return false
+    log.warn({ residentBytes }, 'memory is short, killing the background work')
+    killCgroup(cgroups, background)
+    this.#wait(RELEASE_MS.Kill)
+    return true
+  }
+
+  #relieve(shortage: MemoryShortage, memory: MemoryState): void {
+    const { workloads } = this.#options
+    const { available, capacity, threshold } = memory
+    const consumers = this.#measure().map((each) => ({ ...each, isGrowing: this.#isGrowing(each) }))
+    const verdict = chooseForMemory(consumers, shortage, capacity)
+    if (verdict === undefined) {
+      if (this.#baseline) this.#wait(IDLE_SHORTAGE_MS)
+      return
+    }
+    // The kernel may have killed the offender during the measurement. The workload that ranks first is then innocent.
+    if (this.#pollKernelKills() || !findMemoryShortage({ ...memory, ...readMemory(workloads.cgroups) })) return
+    const { consumer, action } = verdict
+    if (action === 'Evict' && performance.now() - (this.#shortSinceMs ?? 0) < EVICTION_DELAY_MS) return
+    const { subject, largest, isEvictable } = consumer
+    // Without root, the agent can stop a container only through Docker.
+    const evicts = action === 'Evict' || (isEvictable && process.getuid?.() !== 0)
+    if (evicts && 'pod' in subject) {
+      workloads.evict(subject.pod, pressureMessage({ signal: 'memory.available', available, threshold }))
+      this.#wait(RELEASE_MS.Evict)
+      return
+    }
+    killCgroup(workloads.cgroups, largest.group)
+    this.#wait(RELEASE_MS.Kill)
+    this.#reportKill(consumer)
+  }
+
+  /** Growth shows from the second check on. A workload that has started since the first has grown from nothing. */
+  #isGrowing({ subject, used }: Measured): boolean {
+    if (this.#baseline === undefined) return false
+    return used - (this.#baseline.used.get(keyOfSubject(subject)) ?? 0) >= MIN_GROWTH_BYTES
+  }
+
+  #reportKill({ subject, largest, used: usedBytes }: Measured): void {
+    const { offenders, log } = this.#options
+    const used = formatAmount('memory.available', usedBytes)
+    this.#suspect = undefined
+    log.warn({ object: keyOfSubject(subject), used }, "a workload was using up the machine's memory")
+    offenders.report(subject, { container: largest.container, resource: 'memory', used, action: 'Killed' })
+  }
+
+  /** Whether the kernel has killed a process since the last call. */
+  #pollKernelKills(): boolean {
+    const before = this.#oomKills
+    this.#oomKills = readOomKillCount()
+    if (before === undefined || before === this.#oomKills) return false
+    if (this.#suspect) this.#suspect.isKillSeen = true
+    this.#wait(RELEASE_MS.Kill)
+    return true
+  }
+
+  /** A fast leak can reach the budget between two checks. By then its cgroup is gone, so it is measured beforehand. */
+  #noteSuspect({ available, capacity }: MemoryLevel, nowMs: number): void {
+    const { cgroups } = this.#options.workloads
+    const isFalling = this.#lastAvailable - available >= MIN_GROWTH_BYTES
+    this.#lastAvailable = available
+    if (!isFalling || available >= SUSPECT_LEVEL || nowMs < this.#waitsUntilMs) return
+    const unlimited = this.#measure().filter(({ largest }) => readMemoryLimit(cgroups, largest.group) >= capacity)
+    const [workload] = rankConsumers(unlimited, capacity)
+    this.#suspect = workload && { workload, atMs: nowMs, isKillSeen: false }
+  }
+
+  /** The kernel log would name the victim, but a machine that is a container cannot read it. */
+  #reportKernelKill(): void {
+    if (!this.#suspect?.isKillSeen) return
+    const { workload } = this.#suspect
+    const remaining = workload.members.reduce((sum, { group }) => sum + this.#readUsedMemory(group), 0)
+    if (remaining <= workload.used / 2) this.#reportKill(workload)
+  }
+}
