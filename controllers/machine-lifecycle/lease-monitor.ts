@@ -4,7 +4,7 @@
  *
  * A machine is considered lost only while others renew. If no machine has renewed for a while, the control plane (or
  * this observer) was partitioned or frozen. When the first machine then renews, all get a full lease, because none had
- * a chance to renew.
+ * a chance to renew. If several machines have just renewed late, the fleet is busy, and all may be silent for longer.
  */
 import type { LeaseVerdict } from './plan.ts'
 
@@ -39,6 +39,12 @@ interface LeaseRecord {
   /** The start of the expiry period: the last renewal, or the end of an outage. */
   expiryStartMs: number
   allowedSilenceMs?: number
+  readonly lateRenewal?: LateRenewal | undefined
+}
+
+interface LateRenewal {
+  readonly atMs: number
+  readonly silenceMs: number
 }
 
 /**
@@ -46,6 +52,12 @@ interface LeaseRecord {
  * goes stale after the last has been silent for three quarters of a lease.
  */
 const SILENT_SHARE = 0.55
+/** Fewer late machines are a fault of their own, or the agents of one failed server in a small fleet. */
+const BUSY_MACHINES = 3
+const BUSY_PERIOD_MS = 60_000
+/** A busy fleet allows this multiple of the silence that its late machines have shown. */
+const BUSY_SILENCE_FACTOR = 3
+const MAX_BUSY_LEASES = 4
 
 /** `leaseDurationMs` applies to a machine whose lease was not seen yet. */
 export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
@@ -78,7 +90,8 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
       lastRenewalMs = nowMs
       lastRenewed = machine
       const renewedAtMs = before?.version === undefined && ageMs > 0 ? nowMs - ageMs : nowMs
-      machines.set(machine, { version, renewedAtMs, expiryStartMs: nowMs, durationMs })
+      const lateRenewal = before?.version === undefined ? undefined : noteLateRenewal(before, nowMs)
+      machines.set(machine, { version, renewedAtMs, expiryStartMs: nowMs, durationMs, lateRenewal })
     },
     allowSilence: (machine, durationMs) => {
       const record = machines.get(machine)
@@ -86,8 +99,11 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
     },
     forget: (machine) => void machines.delete(machine),
     verdict: (nowMs) => {
-      const isStale = ({ expiryStartMs, durationMs, allowedSilenceMs = 0 }: LeaseRecord) =>
-        nowMs - expiryStartMs >= Math.max(durationMs, allowedSilenceMs)
+      const busySilenceMs = findBusySilenceMs(machines.values(), nowMs)
+      const isStale = ({ expiryStartMs, durationMs, allowedSilenceMs = 0 }: LeaseRecord): boolean => {
+        const whileBusyMs = Math.min(busySilenceMs, MAX_BUSY_LEASES * durationMs)
+        return nowMs - expiryStartMs >= Math.max(durationMs, allowedSilenceMs, whileBusyMs)
+      }
       return {
         expired: new Set([...machines].filter(([, leaseState]) => isStale(leaseState)).map(([name]) => name)),
         isReliable: hasRecentRenewal(nowMs),
@@ -99,6 +115,24 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
       [...machines.keys()].every((machine) => silentShare(machine, nowMs + periodMs) <= SILENT_SHARE),
     leaseMsOf: (machine) => machines.get(machine)?.durationMs ?? leaseDurationMs,
   }
+}
+
+/** Returns the machine's latest renewal that was late. A much longer silence was a failure, which says nothing of load. */
+function noteLateRenewal(
+  { expiryStartMs, durationMs, lateRenewal }: LeaseRecord,
+  nowMs: number,
+): LateRenewal | undefined {
+  const silenceMs = nowMs - expiryStartMs
+  const isLate = silenceMs > SILENT_SHARE * durationMs && silenceMs < MAX_BUSY_LEASES * durationMs
+  return isLate ? { atMs: nowMs, silenceMs } : lateRenewal
+}
+
+/** Zero unless the fleet is busy. */
+function findBusySilenceMs(records: Iterable<LeaseRecord>, nowMs: number): number {
+  const late = [...records].flatMap(({ lateRenewal }) => lateRenewal ?? [])
+  const silencesMs = late.filter(({ atMs }) => nowMs - atMs < BUSY_PERIOD_MS).map(({ silenceMs }) => silenceMs)
+  const longestFirst = silencesMs.sort((a, b) => b - a)
+  return BUSY_SILENCE_FACTOR * (longestFirst[BUSY_MACHINES - 1] ?? 0)
 }
 
 function longest(machines: ReadonlyMap<string, LeaseRecord>, leaseDurationMs: number): number {

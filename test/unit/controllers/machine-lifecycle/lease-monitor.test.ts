@@ -25,6 +25,24 @@ test('a machine that stops renewing is lost when its lease expires, as long as o
   assert.equal(judge.verdict(8_300), { expired: new Set(['m2']), isReliable: true })
 })
 
+/** The time after which a machine is lost, if it fails `afterMs` after `late` others were silent for 5 s. */
+function measureDetectionMs(late: number, afterMs: number): number {
+  const judge = createLeaseMonitor(LEASE_MS)
+  const failureMs = 6_000 + afterMs
+  for (let atMs = 1_000; ; atMs += 1_000) {
+    const isSlow = atMs > 1_000 && atMs < 6_000
+    const renewing = ['steady', ...['a', 'b', 'c'].slice(isSlow ? late : 0), ...(atMs <= failureMs ? ['failed'] : [])]
+    for (const machine of renewing) judge.observeLease(machine, `${atMs}`, atMs)
+    if (judge.verdict(atMs).expired.has('failed')) return atMs - failureMs
+  }
+}
+
+test('a fleet in which three machines renew late allows all a longer silence, for a minute', () => {
+  assert.is(measureDetectionMs(3, 0), 15_000)
+  assert.is(measureDetectionMs(2, 0), LEASE_MS)
+  assert.is(measureDetectionMs(3, 60_000), LEASE_MS)
+})
+
 test('seeing the same version again is not a renewal', () => {
   const judge = createLeaseMonitor(LEASE_MS)
   judge.observeLease('m1', '1', 0)
