@@ -1,7 +1,9 @@
-// deadline: 600 s
+// deadline: 900 s
 /** Three installed servers and 30 agents on WireGuard. Needs two idle cores and 8 GB of memory. */
 import * as assert from 'uvu/assert'
+import { LEASE_EXPIRED } from '../../controllers/machine-lifecycle/plan.ts'
 import { Pod, Subnet } from '../../crds/index.ts'
+import { Event } from '../../crds/kubernetes/index.ts'
 import {
   FLEET_REQUIREMENTS,
   type InstalledFleet,
@@ -17,12 +19,10 @@ import { until, untilMatches } from '../support/until.ts'
 
 const MACHINES = 30
 const PODS = MACHINES * PODS_PER_MACHINE
-/** Each host has a fifteenth of a core. While all of them are busy, the default lease expires on healthy machines. */
-const LEASE_FLAG = '--lease-duration=30s'
 const WAIT = { timeoutMs: 60_000 }
 const SAMPLE_MS = 30_000
-/** One request or event for each pair of machines and Lease renewal would add 240. */
-const MAX_PER_MACHINE_AND_MINUTE = { requests: 30, watchEvents: 300 }
+/** A machine renews its Lease 30 times a minute. One request or event for each pair and renewal would add 900. */
+const MAX_PER_MACHINE_AND_MINUTE = { requests: 45, watchEvents: 300 }
 
 const test = suiteOf('a fleet of 30 machines', { needs: [...FLEET_REQUIREMENTS] })
 const step = scenario(test)
@@ -55,9 +55,19 @@ async function expectFullMesh(): Promise<void> {
   }
 }
 
+async function listLosses(): Promise<string[]> {
+  const { items } = await fleet.admin.list(Event)
+  const losses = items.filter(({ reason }) => reason === LEASE_EXPIRED)
+  return losses.map(({ involvedObject, firstTimestamp, count }) => `${involvedObject.name} ${firstTimestamp} ${count}`)
+}
+
 step('all machines join, and each reaches every pod', async () => {
-  fleet = await startInstalledFleet(MACHINES, console.log, LEASE_FLAG)
+  fleet = await startInstalledFleet(MACHINES, console.log)
   await expectFullMesh()
+})
+
+test('with the default lease, no machine was declared lost while the fleet started', async () => {
+  assert.equal(await listLosses(), [])
 })
 
 async function expectIdleBudget(): Promise<true> {

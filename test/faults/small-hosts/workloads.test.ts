@@ -176,6 +176,34 @@ if (isSelected('innocent/backup'))
 for (const row of listRows().filter(({ title }) => isSelected(title)))
   test(`${row.title}: only the offender suffers, and is named if it is restrained`, () => runRow(row))
 
+for (const kind of ['pod', 'unit'].filter((each) => isSelected(`power/${each}`)))
+  test(`a ${kind} that has filled the disk stays stopped and named after a power cut`, async () => {
+    const { fleet } = site
+    const row = listRows().find(({ title }) => title === `disk/${kind}/fast`)
+    assert.ok(row)
+    const load = { ...row, name: `${row.name}-cut` }
+    await waitUntilRedundant(site)
+    const { host } = await findPrimary(fleet)
+    using monitor = new LoadMonitor()
+    try {
+      const run = await place(load, host, monitor)
+      monitor.release()
+      await until(() => run.stoppedMs, { what: 'the stop', ...SLOW })
+      assert.is((await findNaming(load, 'flotilla status', performance.now())).fault, undefined)
+      await fleet.flush([host])
+      await fleet.cut([host])
+      await fleet.boot([host])
+      await fleet.waitUntilBack([host])
+      await waitUntilRedundant(site)
+      await observeUntil(performance.now() + OBSERVATION_MS)
+      assert.is((await findNaming(load, 'flotilla status', performance.now())).fault, undefined)
+      assert.is(monitor.runs.length, 1)
+    } finally {
+      monitor.withdraw()
+      await remove(load, host)
+    }
+  })
+
 test('no acknowledged order is lost', async () => {
   assert.equal(await findLostOrders(site), [])
 })
