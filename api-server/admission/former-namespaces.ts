@@ -1,14 +1,12 @@
 /** Keeps the users of a namespace from reverting to, or discarding, the data of an earlier namespace of the same name. */
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
-import { RESTORES_NAMESPACE, readRestores } from '../../crds/backup/server-restores.ts'
 import { UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
-import { DataCopy, type Namespace, PersistentVolume, VolumeTransfer } from '../../crds/index.ts'
+import { DataCopy, Namespace, PersistentVolume, VolumeTransfer } from '../../crds/index.ts'
 import type { ApiObject, Author, Kind } from '../../crds/kind/kind.ts'
-import { newVolumeName } from '../../crds/machine/volume-transfer.ts'
+import { NAMESPACE_UID } from '../../crds/machine/volume-directories.ts'
 import { type Copy, formatDiscardCommand, formatRevertCommand } from '../../lib/data-copies/copies.ts'
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
-import { namespaceLocation } from '../registry/namespaces.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { listStored } from './visible-objects.ts'
@@ -72,33 +70,14 @@ function followsFormerCopy({ metadata, spec }: VolumeTransfer, registry: Registr
   return request !== undefined && findFormerCopy(request, registry) !== undefined
 }
 
-/**
- * True unless the copy was created, or became current, in the present Namespace object. The time of its last use would
- * not prove that, because a machine that was down reports it late.
- */
 function predatesNamespace({ spec, status }: Copy, registry: Registry): boolean {
-  const entry = registry.find(namespaceLocation(spec.owner.namespace))
-  if (entry === undefined || spec.owner.kind === 'Unit' || status?.role === 'Current') return false
-  const createdMs = Date.parse(objectOf(entry).metadata.creationTimestamp ?? '')
-  const isEarlier = (time: string): boolean => Date.parse(time) < createdMs
+  const namespace = find(registry, Namespace, undefined, spec.owner.namespace ?? '')
+  if (namespace === undefined || spec.owner.kind === 'Unit' || status?.role === 'Current') return false
   const volume = find(registry, PersistentVolume, undefined, spec.volumeName)
-  const startTimes = [status?.origin?.time, volume?.metadata.creationTimestamp].filter(
-    (time) => typeof time === 'string',
-  )
-  if (startTimes.length > 0) return startTimes.every(isEarlier)
-
-  // The claim was deleted right after a transfer had created the copy, and before its origin was recorded.
-  const transfers = listStored<VolumeTransfer>(registry, VolumeTransfer, spec.owner.namespace)
-  if (transfers.some((transfer) => newVolumeName(transfer) === spec.volumeName)) return false
-
-  // Only the machine knows the copy: its record was deleted with a namespace, or was lost in a restore of the server.
-  const restoreTime = findLastRestoreTime(registry)
-  if (restoreTime === undefined || isEarlier(restoreTime)) return true
-  const lastUsedTime = status?.lastUsedTime ?? status?.report?.volume?.releaseTime
-  return lastUsedTime !== undefined && isEarlier(lastUsedTime)
-}
-
-function findLastRestoreTime(registry: Registry): string | undefined {
-  const entry = registry.find(namespaceLocation(RESTORES_NAMESPACE))
-  return entry && readRestores(objectOf(entry) as Namespace).at(-1)?.time
+  const recordedUID = volume?.metadata.annotations?.[NAMESPACE_UID] ?? status?.report?.volume?.namespaceUID
+  if (recordedUID !== undefined) return recordedUID !== namespace.metadata.uid
+  // Releases up to 0.5.0 record no UID, so the copy must have begun after the namespace.
+  const createdMs = Date.parse(namespace.metadata.creationTimestamp ?? '')
+  const startTimes = [status?.origin?.time, volume?.metadata.creationTimestamp]
+  return !startTimes.some((time) => Date.parse(time ?? '') >= createdMs)
 }

@@ -9,6 +9,7 @@ import {
   directoryState,
   isDirectoryName,
   isErasedWithClaim,
+  NAMESPACE_UID,
   NEWER_COPY,
   REPLACED_BY,
   restoredRevision,
@@ -28,6 +29,7 @@ export function planClaim(observed: Observed): Step | undefined {
     firstResult(copies, (copy) => forgetOutdated(copy, observed)) ??
     firstResult(volumes, (volume) => createRecord(volume, observed)) ??
     firstResult(copies, (copy) => promoteBound(copy, observed)) ??
+    firstResult(copies, (copy) => recordNamespace(copy, observed)) ??
     firstResult(copies, (copy) => recordReleased(copy, observed)) ??
     firstResult(volumes, (volume) => markNewerCopy(volume, observed)) ??
     pinVolume(observed)
@@ -100,6 +102,16 @@ function promoteBound(copy: Copy, observed: Observed): Step | undefined {
     (other) => other !== volume && (isClaimed(other, observed) || findSuccessorName(other) === copy.spec.volumeName),
   )
   return promote(copy, findLatest(deliveries) ?? (wasRebound ? 'Recovery' : 'Creation'), observed)
+}
+
+/** The volume and its machine outlast the namespace, whereas the copy's record does not. */
+function recordNamespace(copy: Copy, observed: Observed): Step | undefined {
+  const { namespaceUID } = observed
+  const volume = findVolume(copy, observed)
+  if (volume === undefined || namespaceUID === undefined || !isClaimed(volume, observed)) return undefined
+  if (volume.metadata.annotations?.[NAMESPACE_UID] === namespaceUID) return undefined
+  const metadata = { annotations: { [NAMESPACE_UID]: namespaceUID } }
+  return { do: 'patch', kind: PersistentVolume, object: volume, patch: { metadata } }
 }
 
 function recordReleased(copy: Copy, observed: Observed): Step | undefined {

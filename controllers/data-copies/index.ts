@@ -154,6 +154,7 @@ function observeCaches(owner: BackupSource, sources: Sources): Observed {
   return {
     ...common,
     listSets: () => sources.statefulSets.list(),
+    namespaceUID: namespace?.metadata.uid,
     claim: claims.get(key),
     volumes: volumes.inGroup(claimGroupOf, key),
     isForeignVolume: (name) => {

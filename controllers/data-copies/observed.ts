@@ -14,6 +14,8 @@ export interface Observed {
   readonly owner: BackupSource
   /** The namespace in which the records belong. */
   readonly namespace: string
+  /** Of the claim's namespace, unless that is missing. */
+  readonly namespaceUID?: string | undefined
   /** Newest first. */
   readonly copies: readonly Copy[]
   /** The transfers that affect the owner. */

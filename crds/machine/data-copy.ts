@@ -38,6 +38,7 @@ export const LastKnownVolume = z.strictObject({
   storage: text('Capacity of the volume.'),
   accessModes: z.array(z.string().max(64)).max(8).optional().describe('Access modes of the volume.'),
   storageClassName: text('StorageClass of the volume.'),
+  namespaceUID: text('UID of the namespace in which the volume was last bound.'),
 })
 export type LastKnownVolume = z.infer<typeof LastKnownVolume>
 

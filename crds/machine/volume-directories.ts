@@ -10,6 +10,8 @@ export const PROVISIONER_ANNOTATION = 'volume.kubernetes.io/storage-provisioner'
 export const DIRECTORY_MACHINE = 'flotilla.dev/folder-on'
 /** Volume annotation: a `DirectoryState`. The controller sets `Pending`, the agent all others. Release 0.1.0 sets none. */
 export const DIRECTORY_STATE = 'flotilla.dev/directory'
+/** Volume annotation: the UID of the namespace in which it was last bound. A later one may have the same name. */
+export const NAMESPACE_UID = 'flotilla.dev/namespace-uid'
 /** Volume annotation: the disk usage that the agent has measured. The binder copies it to the claim. */
 export const USED_BYTES = 'flotilla.dev/used-bytes'
 /** Volume annotation: the uid of the VolumeTransfer that is replacing it. No container may start to use the volume. */

@@ -375,6 +375,11 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 4096
+                        namespaceUID:
+                          description: UID of the namespace in which the volume was last bound.
+                          type: string
+                          minLength: 1
+                          maxLength: 4096
                       required:
                         - state
                     keepUntil:

@@ -17,6 +17,7 @@ import {
   heldBy,
   isToBeRemoved,
   mayContainData,
+  NAMESPACE_UID,
   REPLACED_BY,
   RESTORED_FROM,
   restoredRevision,
@@ -184,7 +185,8 @@ function describeVolume(volume: Volume, previous: LastKnownVolume | undefined): 
   if (directoryMachine(volume) === undefined) return undefined
   const { capacity, accessModes, storageClassName } = volume.spec
   const storage = capacity?.storage === undefined ? undefined : String(capacity.storage)
-  const shape = { storage, accessModes, storageClassName: storageClassName || undefined }
+  const namespaceUID = volume.metadata.annotations?.[NAMESPACE_UID] ?? previous?.namespaceUID
+  const shape = { storage, accessModes, storageClassName: storageClassName || undefined, namespaceUID }
   if (isBound(volume)) return { state: 'Bound', ...shape }
   const releaseTime = previous?.releaseTime ?? new Date().toISOString()
   return { state: isToBeRemoved(volume) ? 'Deleted' : 'Released', releaseTime, ...shape }

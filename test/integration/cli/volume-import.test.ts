@@ -4,7 +4,6 @@ import { createReadStream, existsSync, readdirSync, readFileSync, writeFileSync 
 import { join } from 'node:path'
 import { PassThrough, type Readable } from 'node:stream'
 import * as assert from 'uvu/assert'
-import { RESTORES, RESTORES_NAMESPACE } from '../../../crds/backup/server-restores.ts'
 import {
   DataCopy,
   Namespace,
@@ -181,6 +180,11 @@ async function awaitDeletedCopy(namespace: string, name: string): Promise<void> 
   await until(isKept, { what: `the kept copy in ${namespace}`, ...SLOW })
 }
 
+async function recreateNamespace(name: string): Promise<void> {
+  await fleet.admin.delete(Namespace, name)
+  await until(() => fleet.admin.create(Namespace, { metadata: { name } }), { what: 'a new namespace', ...SLOW })
+}
+
 test('a tenant gets a deleted claim back as it was, also if a restored server has no record of it', async () => {
   const namespace = 'chart'
   const volumeName = await installClaim(namespace)
@@ -193,17 +197,13 @@ test('a tenant gets a deleted claim back as it was, also if a restored server ha
 
   await fleet.admin.delete(PersistentVolumeClaim, 'data', { namespace })
   await awaitDeletedCopy(namespace, volumeName)
-  // The import would also prove that the volume began in this namespace.
+  // A restored server would not have the import either.
   for (const { metadata } of (await fleet.admin.list(VolumeTransfer, { namespace })).items)
     await fleet.admin.delete(VolumeTransfer, metadata.name, { namespace })
   const hasNoTransfers = async () => (await fleet.admin.list(VolumeTransfer, { namespace })).items.length === 0
   await until(hasNoTransfers, { what: 'no transfers', ...SLOW })
   await fleet.admin.delete(DataCopy, volumeName, { namespace })
   await awaitDeletedCopy(namespace, volumeName)
-  await assertFails('volume revert pvc/chart/data', /predates the namespace/, tenant)
-  const restores = JSON.stringify([{ time: new Date().toISOString(), backupRevision: 1, known: [] }])
-  const body = { metadata: { annotations: { [RESTORES]: restores } } }
-  await fleet.admin.patch(Namespace, RESTORES_NAMESPACE, { type: 'merge', body })
   await run('volume revert pvc/chart/data', tenant)
   assert.is(await locate(namespace, 'data'), join(volumes, volumeName))
 })
@@ -212,13 +212,7 @@ test("the next tenant of a namespace's name can neither revert to nor discard it
   const namespace = 'reused'
   const volumeName = await installClaim(namespace)
   const before = await readClaim(namespace)
-  const nextSecondMs = Date.now() + 1_000
-  await fleet.admin.delete(Namespace, namespace)
-  const isGone = async () =>
-    !(await fleet.admin.list(Namespace)).items.some(({ metadata }) => metadata.name === namespace)
-  // A creationTimestamp has whole seconds.
-  await until(async () => Date.now() > nextSecondMs && (await isGone()), { what: 'the deletion', ...SLOW })
-  await fleet.admin.create(Namespace, { metadata: { name: namespace } })
+  await recreateNamespace(namespace)
   const tenant = { kubeconfig: await createUser('nora', 'edit', namespace) }
   await awaitDeletedCopy(namespace, volumeName)
 
