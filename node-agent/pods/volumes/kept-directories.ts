@@ -5,8 +5,9 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { findRestoreOfRevision, RESTORES_NAMESPACE, readRestores } from '../../../crds/backup/server-restores.ts'
 import { type BackupSource, sourceFor, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
-import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
+import { Namespace, PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { type CopyReport, DataCopy } from '../../../crds/machine/data-copy.ts'
 import { settlesWithin } from '../../../lib/async/settles-within.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
@@ -124,6 +125,7 @@ async function readOwner(name: string, dataDir: string): Promise<BackupSource | 
 async function syncCopy(copy: Copy, options: Options, signal: AbortSignal): Promise<number> {
   const { client, copies, dataDir, erase } = options
   const name = copy.spec.volumeName ?? ''
+  await recordMissedRelease(copy, options, signal)
   const observed = await observe(name, options)
   const isDiscarded = copy.status?.role === 'Discarded'
   if (isDiscarded && !observed.isDiskAbsent) {
@@ -141,6 +143,21 @@ async function syncCopy(copy: Copy, options: Options, signal: AbortSignal): Prom
   if (change && (await isVolumeAbsent(name, options, signal)))
     await patchReport(client, copy, change, signal).catch(ignoreApiError(404, 409))
   return isDiscarded || observed.isDiskAbsent ? RETRY_MS : CHECK_MS
+}
+
+/**
+ * A volume can be released and deleted while the agent is down, which leaves its record `Bound`, as a restore of the
+ * server does. It was deleted if the server has known the copy with its volume, and no restore has lost that binding.
+ */
+async function recordMissedRelease({ spec, status }: Copy, options: Options, signal: AbortSignal): Promise<void> {
+  const { client, records } = options
+  const name = spec.volumeName ?? ''
+  const record = await records.read(name)
+  const wasKnownWithVolume = status?.role !== undefined && status.report?.volume === undefined
+  if (record?.volume?.state !== 'Bound' || !wasKnownWithVolume) return
+  const restores = readRestores(await client.get(Namespace, RESTORES_NAMESPACE, { signal }))
+  if (findRestoreOfRevision(restores, Number(record.revision)) || !(await isVolumeAbsent(name, options, signal))) return
+  await records.amend(name, { volume: { ...record.volume, state: 'Released', releaseTime: new Date().toISOString() } })
 }
 
 async function observe(name: string, options: Options): Promise<CopyReport> {

@@ -54,7 +54,7 @@ const VolumeRecord = z.object({
   usedAfter: z.string().optional(),
 })
 export type VolumeRecord = z.output<typeof VolumeRecord>
-type Amendment = Pick<VolumeRecord, 'birthTime' | 'usedAfter'>
+type Amendment = Pick<VolumeRecord, 'birthTime' | 'usedAfter' | 'volume'>
 type Volume = Readonly<PersistentVolume>
 
 export interface VolumeRecords {

@@ -11,7 +11,7 @@ import { discard, expire, listRecords, revert, waitForKeptCopy, waitForUndoPerio
 import { eventually } from '../operator/waits.ts'
 import { elapse } from '../runtime/kernel.ts'
 import { expectRunning, expectStored, startOnFirstMachine, stop, writeLabel } from './contents.ts'
-import { expectNoProblem, expectProblem } from './reports.ts'
+import { expectNoProblem, expectProblem, waitForCurrentCopy } from './reports.ts'
 import type { Scenario } from './scenario.ts'
 
 const OBSERVATION_MS = 90_000
@@ -146,11 +146,38 @@ async function deleteReleasedVolume(operator: Operator): Promise<void> {
   await expectStored(workload)
 }
 
+/** The machine sees neither the release nor the deletion of the volume. */
+async function deleteRetainedVolume(operator: Operator): Promise<void> {
+  const { admin, fleet } = operator
+  const workload = new ClaimWorkload(operator)
+  await startOnFirstMachine(workload)
+  await stop(workload)
+  const { metadata } = await waitForCurrentCopy(workload, 'Present')
+  const body = { spec: { persistentVolumeReclaimPolicy: 'Retain' } }
+  await admin.patch(PersistentVolume, metadata.name, { type: 'merge', body })
+  const { agent } = fleet.host('m1')
+  agent.stop()
+  await workload.deleteClaim()
+  await waitForKeptCopy(workload)
+  await admin.delete(PersistentVolume, metadata.name)
+  await elapse(OBSERVATION_MS)
+  agent.start()
+  await elapse(OBSERVATION_MS)
+  assert.equal((await waitForKeptCopy(workload)).status?.reason, 'OwnerDeleted')
+  await expectNoProblem(workload)
+  await fleet.skipDays(8)
+  await elapse(OBSERVATION_MS)
+  await revert(workload)
+  await workload.scale(1)
+  await expectRunning(workload, 'm1: old')
+}
+
 export const DELETION_SCENARIOS: readonly Scenario[] = [
   { name: 'deletions/undo', play: undoDeletion },
   { name: 'deletions/discard', play: discardByName },
   { name: 'deletions/scratch', play: deleteScratch },
   { name: 'deletions/namespace', play: recreateNamespace },
   { name: 'deletions/released-volume', play: deleteReleasedVolume },
+  { name: 'deletions/retained-volume', play: deleteRetainedVolume },
   { name: 'deletions/reported', play: keepWhileReported },
 ]

@@ -1,6 +1,6 @@
 /** The disks outrank a server that is restored from an older backup. */
 
-import { DataCopy, Pod, Unit } from '../../../crds/index.ts'
+import { DataCopy, PersistentVolume, Pod, Unit } from '../../../crds/index.ts'
 import { awaitConvergence } from '../invariants/convergence.ts'
 import { NAMESPACE } from '../operator/manifests.ts'
 import type { Operator } from '../operator/operator.ts'
@@ -47,6 +47,31 @@ async function keepRevertedClaim(operator: Operator): Promise<void> {
   await database.scale(1)
   await expectRunning(database, 'm1: old')
   await expectNoProblem(database)
+}
+
+/** The backup was taken after a deletion that the machine had missed, and before the copy was used again. */
+async function keepRevertedAfterOutage(operator: Operator): Promise<void> {
+  const { admin, fleet } = operator
+  const database = new ClaimWorkload(operator)
+  await startOnFirstMachine(database)
+  await stop(database)
+  const { agent } = fleet.host('m1')
+  agent.stop()
+  await database.deleteClaim()
+  await admin.delete(PersistentVolume, (await waitForKeptCopy(database)).metadata.name)
+  await elapse(OBSERVATION_MS)
+  const backup = await fleet.server.storage.read()
+
+  agent.start()
+  await elapse(OBSERVATION_MS)
+  await expectNoProblem(database)
+  await revert(database)
+  await database.scale(1)
+  await expectRunning(database, 'm1: old')
+  await stop(database)
+  fleet.restoreServer(backup)
+  await expectUnknownData(database)
+  await revert(database)
 }
 
 /** The claim in the backup has been deleted since, and a later one of the same name has other data. */
@@ -211,6 +236,7 @@ async function reviveMachine(operator: Operator): Promise<void> {
 
 export const RESTORED_SERVER_SCENARIOS: readonly Scenario[] = [
   { name: 'restored-server/reverted-claim', play: keepRevertedClaim },
+  { name: 'restored-server/missed-deletion', play: keepRevertedAfterOutage },
   { name: 'restored-server/recreated-claim', play: followRecreatedClaim },
   { name: 'restored-server/newer-claim', play: awaitNewerClaim },
   { name: 'restored-server/early-apply', play: applyBeforeReport },
