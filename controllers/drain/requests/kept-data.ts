@@ -65,7 +65,7 @@ export function checkUnmountedData(request: DrainRequest, { machine, pods = [] }
   return fail(
     `the data in the image's VOLUME of ${abbreviateList(names, MAX_NAMED)} would be left behind. ` +
       `Uncordon ${machine.metadata.name} and mount the volume that "flotilla status" names while it runs. ` +
-      'To give the data up, run "flotilla compose down SERVICE", or delete a pod that is no Compose service',
+      'To give the data up, run "flotilla compose down SERVICE", or delete the pod if it is not part of a Compose service',
   )
 }
 

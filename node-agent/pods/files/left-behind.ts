@@ -36,7 +36,7 @@ export function listLeftVolumes(record: FilesRecord): StoredVolume[] {
 }
 
 /**
- * Whether a pod that is no Compose service has had to leave, and its controller replaces it. Deleting or updating such a
+ * Whether a pod outside a Compose service has had to leave, and its controller replaces it. Deleting or updating such a
  * pod gives its data up, as in Kubernetes. `pod` is undefined if the API has dropped it, as it does on a lost machine.
  */
 export function wasDisplaced(record: FilesRecord, pod: Readonly<Pod> | undefined): boolean {

@@ -239,7 +239,7 @@ step('data that "kubectl drain" leaves behind is a problem, whose commands bring
   const renaming = await flotilla('compose -f renamed.yaml up -d --pull never 2>&1 || true')
   assert.match(renaming, 'service cache, which seems to replace redis')
   const machine = await findMachine('redis')
-  // With a replica on the other machine, the service goes on. The evicted pod's replacement never starts.
+  // With a replica on the other machine, the service keeps running. The evicted pod's replacement never starts.
   await flotilla(`cordon ${machine}`)
   await flotilla('compose scale redis=2')
   await on(server, 'kubectl rollout status deployment/redis -n shop --timeout 60s')
