@@ -8,8 +8,7 @@ import { findBlockingField } from '../../crds/kubernetes/fields/index.ts'
 import { type Deployment, type Pod, ReplicaSet } from '../../crds/kubernetes/index.ts'
 import { podName } from '../../lib/workloads/draining-pods.ts'
 import { controllerUid, ownerReference } from '../../lib/workloads/owner-references.ts'
-import { isActive } from '../../lib/workloads/pod-state.ts'
-import { isAbandoned } from '../../lib/workloads/replacement.ts'
+import { isCountedAsActive } from '../../lib/workloads/replacement.ts'
 import { describeEffects, type Effect, effectOf, explainUnschedulable, listed } from './effects.ts'
 import type { StoreView } from './predictor.ts'
 import { type PlacementSimulator, storageIn } from './simulator.ts'
@@ -132,5 +131,5 @@ function setsOf({ metadata }: Readonly<ApiObject>, store: StoreView): Readonly<A
 function podsOf({ metadata }: Readonly<ApiObject>, places: PlacementSimulator, store: StoreView): Readonly<Pod>[] {
   const owned = metadata.uid === undefined ? [] : places.ownedBy(metadata.uid)
   const pods = owned.map((stored) => store.read(stored) as unknown as Readonly<Pod>)
-  return pods.filter((pod) => isActive(pod) && !isAbandoned(pod))
+  return pods.filter(isCountedAsActive)
 }

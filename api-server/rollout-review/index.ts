@@ -14,6 +14,7 @@ import type { RolloutReview, RolloutVerdict } from '../../lib/server-api/rollout
 import { findUnmountedData } from '../../lib/workloads/container-files.ts'
 import { controllerUid, ownerReference } from '../../lib/workloads/owner-references.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
+import { isCountedAsActive, isDeletedOrAbandoned } from '../../lib/workloads/replacement.ts'
 import { QuotaLedger } from '../admission/quota/ledger.ts'
 import { listStored } from '../admission/visible-objects.ts'
 import type { StoreView } from '../dry-run/predictor.ts'
@@ -48,7 +49,7 @@ export function createReviewer(registry: Registry, store: StoreView): Reviewer {
       const replacements = admitted.map(({ rollout, pod }) => planReplacement(rollout, pod, pods))
       const recreated = rollouts.filter(({ mode }) => mode === 'recreate').map(({ podLabels }) => podLabels)
       const gone = new Set([
-        ...pods.filter(({ metadata }) => metadata.deletionTimestamp),
+        ...pods.filter(isDeletedOrAbandoned),
         ...removed.flatMap((labels) => selectPods(pods, labels)),
         ...recreated.flatMap((labels) => selectPods(pods, labels)).filter((pod) => !isActive(pod)),
       ])
@@ -68,7 +69,7 @@ function planReplacement(rollout: Rollout, pod: Replacement['pod'], pods: readon
   const { desired, unavailable } = readLimits(workload)
   // Controllers delete unscheduled pods first.
   const existing = selectPods(pods, podLabels)
-    .filter(isActive)
+    .filter(isCountedAsActive)
     .toSorted((first, second) => Number(Boolean(first.spec.nodeName)) - Number(Boolean(second.spec.nodeName)))
   const keptCount = mode === 'scale' ? Math.min(desired, existing.length) : 0
   // Whatever its strategy, the only pod of a service stops before its successor can have its VOLUME data.

@@ -9,8 +9,8 @@ import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { isActive, readyForMs } from '../../lib/workloads/pod-state.ts'
-import { isAbandoned } from '../../lib/workloads/replacement.ts'
+import { readyForMs } from '../../lib/workloads/pod-state.ts'
+import { isCountedAsActive } from '../../lib/workloads/replacement.ts'
 import { isRunningUnready, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { Amounts, Replica } from './recommend.ts'
 
@@ -29,7 +29,7 @@ interface PodSelection {
 export async function readPods(client: Client, selection: PodSelection, nowMs: number): Promise<Replica[]> {
   const [pods, metrics] = await Promise.all([client.list(Pod, selection), client.list(PodMetrics, selection)])
   const metricsByName = new Map(metrics.items.map((each) => [each.metadata.name, each]))
-  const active = pods.items.filter((pod) => isActive(pod) && !isAbandoned(pod))
+  const active = pods.items.filter(isCountedAsActive)
   return active.map((pod) => podReplica(pod, metricsByName.get(pod.metadata.name), nowMs))
 }
 

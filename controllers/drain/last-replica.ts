@@ -2,10 +2,12 @@
  * Keeps the last available pod of a replicated workload running until another one is available. Applies only to pods
  * without a PodDisruptionBudget, which replaces this rule. Pure; reservations last for one reconcile.
  */
+
 import { controllerOf } from '../../crds/kind/owners.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import { isActive, isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
+import { isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
 import { type FindMachine, isPodCutOff } from '../../lib/workloads/reachability.ts'
+import { isCountedAsActive } from '../../lib/workloads/replacement.ts'
 
 export interface Replicas {
   readonly desired: number
@@ -47,7 +49,7 @@ export function createLastReplicaGuard({ findReplicas, findMachine }: ReplicaLoo
         const stopsAllReplicas = pods.length - others.length >= desired
         const substitutes = others.filter((pod) => !isCutOff(pod) || group.every(isCutOff))
         if (stopsAllReplicas || substitutes.some(remainsAvailable)) continue
-        const awaited = describeAwaited(others.filter(isActive), findMachine)
+        const awaited = describeAwaited(others.filter(isCountedAsActive), findMachine)
         if (awaited !== undefined) return `it is the last available replica, and ${awaited}`
       }
       for (const uid of uids) reserved.add(uid)

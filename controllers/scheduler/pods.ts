@@ -15,8 +15,8 @@ import { SCHEDULED, type ScheduledReason } from '../../crds/unit/unit-conditions
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
 import { reportsNoMachines } from '../../lib/diagnosis/message-compat.ts'
 import { mayFollowClaims } from '../../lib/workloads/disk-pressure.ts'
-import { isActive, schedulingRefusal } from '../../lib/workloads/pod-state.ts'
-import { isAbandoned } from '../../lib/workloads/replacement.ts'
+import { schedulingRefusal } from '../../lib/workloads/pod-state.ts'
+import { isCountedAsActive } from '../../lib/workloads/replacement.ts'
 import { bindingOf, isUnclaimed } from '../persistent-volumes/matching.ts'
 import { buildPodConstraints } from './pod-placement.ts'
 import type { ClaimConstraint } from './rules/pod-constraints.ts'
@@ -84,7 +84,7 @@ export function podOf(unit: Readonly<Unit>): Readonly<Pod> | undefined {
 
 /** Returns undefined for inactive and abandoned pods, and for unbound pods that are gated or belong to another scheduler. */
 function asUnit(pod: Readonly<Pod> | undefined, storage?: Storage): Readonly<Unit> | undefined {
-  if (pod === undefined || !isActive(pod) || isAbandoned(pod)) return undefined
+  if (pod === undefined || !isCountedAsActive(pod)) return undefined
   const { schedulerName = DEFAULT_SCHEDULER, schedulingGates = [], nodeName } = pod.spec
   if (!nodeName && (schedulerName !== DEFAULT_SCHEDULER || schedulingGates.length > 0)) return undefined
   const claims = storage && claimNames(pod).length > 0 ? buildClaimConstraints(pod, storage) : undefined

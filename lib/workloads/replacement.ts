@@ -29,3 +29,13 @@ export function isDisplaced(pod: Readonly<Pod>): boolean {
 export function isAbandoned(pod: Readonly<Pod>): boolean {
   return isOnLostMachine(pod) && isDisplaced(pod)
 }
+
+/** The pod's workload no longer counts it, although its containers may still run. */
+export function isDeletedOrAbandoned(pod: Readonly<Pod>): boolean {
+  return pod.metadata.deletionTimestamp !== undefined || isAbandoned(pod)
+}
+
+/** The pod is active, and its workload still counts it. */
+export function isCountedAsActive(pod: Readonly<Pod>): boolean {
+  return isActive(pod) && !isAbandoned(pod)
+}

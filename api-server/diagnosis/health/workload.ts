@@ -6,7 +6,7 @@ import { type DaemonSet, type Deployment, Pod, type ReplicaSet, type StatefulSet
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { hasExitedByItself, listExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { isAbandoned } from '../../../lib/workloads/replacement.ts'
+import { isCountedAsActive, isDeletedOrAbandoned } from '../../../lib/workloads/replacement.ts'
 import { listOwnedCandidates, listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { withReplicaAvailability } from './availability.ts'
@@ -73,7 +73,7 @@ function summarizeRollout(workload: Workload): Rollout {
 function discountUnavailable(workload: Workload, pods: readonly CheckedPod[], view: View): Rollout {
   const rollout = summarizeRollout(workload)
   const unavailable = pods.filter(({ pod, isDown }) => {
-    if (!isActive(pod) || isAbandoned(pod)) return false
+    if (!isCountedAsActive(pod)) return false
     if (workload.kind === 'DaemonSet') return isDown && !maySurge(workload as DaemonSet, rollout.desired)
     // No status counts a new pod yet.
     const isCounted = view.isOlderThan(pod.metadata.creationTimestamp, CONTROLLER_GRACE_MS)
@@ -155,7 +155,7 @@ async function checkWorkload(
     if (isReplacing && cause?.reason === UNSCHEDULABLE) return true
     // A pod that has been replaced remains until its lost machine returns or is removed.
     const awaitsMachine = cause?.object.kind === 'Machine' || isOnLostMachine(pod)
-    if (isComplete && (pod.metadata.deletionTimestamp || isAbandoned(pod)) && awaitsMachine) return true
+    if (isComplete && isDeletedOrAbandoned(pod) && awaitsMachine) return true
     return isSuperseded(pod, workload, isAnyProgressing(live), view)
   }
   const failure = firstFailure(live.filter((each) => each.cause && !isExcused(each))) ?? checkExits(workload, pods)

@@ -1,9 +1,11 @@
 /** Waits for the replacements of the Compose containers that a drain has stopped. */
+
 import { isServiceObject, MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import { controllerUid } from '../../../lib/workloads/owner-references.ts'
-import { isActive, isPodAvailable, isUnschedulable } from '../../../lib/workloads/pod-state.ts'
+import { isPodAvailable, isUnschedulable } from '../../../lib/workloads/pod-state.ts'
+import { isCountedAsActive } from '../../../lib/workloads/replacement.ts'
 import { type Replica, toPodReplica } from '../../../lib/workloads/volume-replicas.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import { listObjects } from '../client/objects.ts'
@@ -49,5 +51,5 @@ function isStarting({ isAvailable, hasFailed, hasFailedToStart }: Replica): bool
 
 async function listPods({ api, signal }: Session): Promise<Pod[]> {
   const { items } = await listObjects(api, PODS, { labelSelector: `${MANAGED_BY_LABEL}=${MANAGED_BY}`, signal })
-  return (items as Pod[]).filter((pod) => isServiceObject(pod) && isActive(pod))
+  return (items as Pod[]).filter((pod) => isServiceObject(pod) && isCountedAsActive(pod))
 }

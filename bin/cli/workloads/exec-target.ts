@@ -1,7 +1,9 @@
 /** Chooses the pod and the container in which `flotilla exec` runs a command. */
+
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
-import { isActive, isReady } from '../../../lib/workloads/pod-state.ts'
+import { isReady } from '../../../lib/workloads/pod-state.ts'
+import { isCountedAsActive } from '../../../lib/workloads/replacement.ts'
 import { readObject } from '../client/objects.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import { type Client, isSameType, readMembers } from './members.ts'
@@ -44,7 +46,7 @@ export function chooseExecTarget(pods: readonly Pod[], wanted: string | undefine
   const names = new Set(pods.flatMap(containerNames))
   if (wanted !== undefined && pods.length > 0 && !names.has(wanted))
     throw new Error(`there is no container "${wanted}"; available: ${[...names].join(', ')}`)
-  const rank = (pod: Pod): number => (isActive(pod) ? Number(!isReady(pod)) : 2)
+  const rank = (pod: Pod): number => (isCountedAsActive(pod) ? Number(!isReady(pod)) : 2)
   const byName = (a: Pod, b: Pod): number => a.metadata.name.localeCompare(b.metadata.name, 'en', { numeric: true })
   return pods
     .toSorted((a, b) => rank(a) - rank(b) || byName(a, b))

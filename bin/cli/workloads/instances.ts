@@ -6,6 +6,7 @@ import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { CRON_JOBS, JOBS, PODS, UNITS } from '../../../lib/client/resources.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isDeletedOrAbandoned } from '../../../lib/workloads/replacement.ts'
 import { failure, isExitedOrSkipped, isRunningUnready } from '../../../lib/workloads/unit-state.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
@@ -40,7 +41,7 @@ export async function readInstances(session: Session, references: readonly Refer
       .catch(ignoreApiError(404))
       .catch(warnIfForbidden(session, 'restarts and failures of single instances are not checked'))
     return (members ?? [])
-      .filter(({ metadata }) => !metadata.deletionTimestamp)
+      .filter((member) => !isDeletedOrAbandoned(member as Pod))
       .flatMap((member) => instanceOf(member, formatReference(reference)))
   }
   const lasting = references.filter(({ type }) => type.kind !== JOBS.kind && type.kind !== CRON_JOBS.kind)

@@ -16,7 +16,8 @@ import {
   UNITS,
 } from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { isActive, isPodAvailable } from '../../../lib/workloads/pod-state.ts'
+import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
+import { isCountedAsActive } from '../../../lib/workloads/replacement.ts'
 import { readObject } from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import { formatReference, parseReference, type Reference, resolveKindWord } from '../client/reference.ts'
@@ -142,7 +143,7 @@ function ownerOf(pod: ApiObject, label: string): Reference {
 }
 
 async function readActivePods(session: Session, owner: Reference): Promise<Pod[]> {
-  return ((await readMembers(session, owner)) as Pod[]).filter(isActive)
+  return ((await readMembers(session, owner)) as Pod[]).filter(isCountedAsActive)
 }
 
 async function replacePod(

@@ -5,6 +5,7 @@ import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Deployment, Lease, Namespace, Pod } from '../../../crds/kubernetes/index.ts'
 import { ResourceQuota } from '../../../crds/kubernetes/quota.ts'
 import { isActive, isOnLostMachine, isPodAvailable, isUnschedulable } from '../../../lib/workloads/pod-state.ts'
+import { flotilla } from '../../support/processes/product.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
@@ -91,6 +92,12 @@ test('only the pods that must not run twice, or that use up a quota, are deleted
     return status?.replicas === 1 && !status.readyReplicas
   }
   await until(counts, { what: 'the Deployment counts only the replacement', ...WAIT })
+})
+
+test('a restart does not wait for a second replacement of a displaced pod', async () => {
+  const { metadata } = await untilPod('alone', 'm1', isOnLostMachine)
+  const { stderr } = await flotilla(['restart', `pod/${metadata.name}`, '--timeout', '1s'], fleet)
+  assert.match(stderr, 'has already stopped')
 })
 
 test('the pod of a machine that stays lost is deleted when its replacement is available', async () => {

@@ -1,9 +1,11 @@
 /** Reads the services of a project from the fleet. It needs neither their files nor the permission to read Secrets. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { DEPLOYMENTS, JOBS, PODS, type ResourceType, STATEFUL_SETS } from '../../../../lib/client/resources.ts'
 import { namespaceName, PROJECT_LABEL, projectLabels } from '../../../../lib/compose/names.ts'
+import { isDeletedOrAbandoned } from '../../../../lib/workloads/replacement.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Client } from '../../workloads/members.ts'
 import { serviceName } from '../deploy/state.ts'
@@ -73,7 +75,7 @@ export async function readDeployed(
 /** A replica keeps its number when the service is scaled up, and one that is being replaced gives it up. */
 function byAge(first: ServiceContainer, second: ServiceContainer): number {
   const keyOf = ({ pod, name }: ServiceContainer): string =>
-    `${pod?.metadata.deletionTimestamp ? 1 : 0} ${pod?.metadata.creationTimestamp} ${name}`
+    `${pod && isDeletedOrAbandoned(pod) ? 1 : 0} ${pod?.metadata.creationTimestamp} ${name}`
   return keyOf(first).localeCompare(keyOf(second), 'en', { numeric: true })
 }
 

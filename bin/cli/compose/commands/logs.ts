@@ -1,4 +1,5 @@
 /** `flotilla compose logs`: reads the logs as `flotilla logs` does, and prints them as Compose does. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { ONE_OFF_LABEL, SERVICE_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
@@ -7,6 +8,7 @@ import { PODS } from '../../../../lib/client/resources.ts'
 import type { LogQuery } from '../../../../lib/logs/api.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { isOnLostMachine, isTerminal } from '../../../../lib/workloads/pod-state.ts'
+import { isDeletedOrAbandoned } from '../../../../lib/workloads/replacement.ts'
 import type { Session } from '../../client/session.ts'
 import { type HistoryRequest, type PrintedHistory, printHistory } from '../../journal/history.ts'
 import { parseLineCount } from '../../journal/journal.ts'
@@ -88,12 +90,10 @@ function hasLog(pod: ApiObject): boolean {
   return !pod.metadata.deletionTimestamp || !isTerminal(pod as Pod)
 }
 
-/** The deleted pods that remain until their machine returns, and whose service has another pod. */
+/** The evicted pods that remain until their machine returns, and whose service has another pod. */
 export function listReplacedOnLostMachines(pods: readonly Pod[]): Pod[] {
   const continuing = new Set(pods.filter((pod) => !isOnLostMachine(pod)).map((pod) => serviceName(pod)))
-  return pods.filter(
-    (pod) => pod.metadata.deletionTimestamp && isOnLostMachine(pod) && continuing.has(serviceName(pod)),
-  )
+  return pods.filter((pod) => isDeletedOrAbandoned(pod) && isOnLostMachine(pod) && continuing.has(serviceName(pod)))
 }
 
 function selectQueries(project: DeployedProject, names: readonly string[], index: number | undefined): LogQuery[] {

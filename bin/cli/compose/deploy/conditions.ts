@@ -4,8 +4,8 @@ import { controllerOf } from '../../../../crds/kind/owners.ts'
 import type { Deployment, Pod } from '../../../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../../../crds/kubernetes/well-known-keys.ts'
 import { isFailure, listExits, type ReplicaExit } from '../../../../lib/workloads/exits.ts'
-import { isActive, isPodAvailable } from '../../../../lib/workloads/pod-state.ts'
-import { isAbandoned } from '../../../../lib/workloads/replacement.ts'
+import { isPodAvailable } from '../../../../lib/workloads/pod-state.ts'
+import { isCountedAsActive } from '../../../../lib/workloads/replacement.ts'
 import { resultOf } from '../../objects/atomic/targets.ts'
 import type { DependencyCondition } from '../schema.ts'
 import { countReplicas, findStartError, isStopped, listContainers } from '../service-state.ts'
@@ -69,7 +69,7 @@ function listCurrentExits(workload: ApiObject, { pods }: Observed): ReplicaExit[
 
 /** The active pods of the workload's current template. */
 export function listCurrentPods(workload: ApiObject, { pods }: Observed): Pod[] {
-  return pods.filter((pod) => hasCurrentTemplate(pod, workload) && isActive(pod) && !isAbandoned(pod))
+  return pods.filter((pod) => hasCurrentTemplate(pod, workload) && isCountedAsActive(pod))
 }
 
 /** The template's annotations include its hash, and the time of a requested restart. */

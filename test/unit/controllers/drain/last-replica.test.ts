@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createLastReplicaGuard, type LastReplicaGuard } from '../../../../controllers/drain/last-replica.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import { asAbandoned } from '../../../support/objects/abandoned-pod.ts'
 
 const test = suite('the last available pod')
 
@@ -16,12 +17,14 @@ function guard(desired: number, pods: readonly Pod[]): LastReplicaGuard {
 const OWN = buildPod('a', 'm1')
 const READY = buildPod('b', 'm2')
 const UNREADY = buildPod('b', 'm2', 'Ready', 'False')
+const UNSCHEDULABLE = buildPod('c', '', 'PodScheduled', 'False')
 const TERMINATING = { ...READY, metadata: { ...READY.metadata, deletionTimestamp: '2026-01-01T00:00:00Z' } }
 
 const ROWS: readonly [name: string, desired: number, peers: Pod[], verdict: RegExp][] = [
   ['leaves if a peer is ready', 2, [READY], /^leaves$/],
   ['leaves if it is meant to be alone', 1, [UNREADY], /^leaves$/],
-  ['leaves if no machine can run a peer', 3, [buildPod('b', '', 'PodScheduled', 'False')], /^leaves$/],
+  ['leaves if no machine can run a peer', 3, [UNSCHEDULABLE], /^leaves$/],
+  ['leaves if no machine can replace a lost peer', 2, [asAbandoned(READY), UNSCHEDULABLE], /^leaves$/],
   ['waits for an unready peer', 2, [UNREADY], /b is not ready on m2/],
   ['waits for the replacement of a terminating peer', 2, [TERMINATING], /no replacement has started/],
   ['waits for a peer that does not exist yet', 2, [], /no replacement has started/],

@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { listReplacedOnLostMachines } from '../../../../../bin/cli/compose/commands/logs.ts'
 import { SERVICE_LABEL } from '../../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../../crds/kubernetes/index.ts'
+import { asAbandoned } from '../../../../support/objects/abandoned-pod.ts'
 
 const test = suite('compose logs')
 
@@ -16,6 +17,11 @@ test('the log of a pod on a lost machine is omitted only once the pod has been r
   const replaced = pod('web', 'NodeLost', deletionTime)
   const pods = [replaced, pod('web', 'NodeLost'), pod('web', 'Running'), pod('db', 'NodeLost', deletionTime)]
   assert.equal(listReplacedOnLostMachines(pods), [replaced])
+})
+
+test('the log of a displaced pod is omitted while its replacement starts', () => {
+  const displaced = asAbandoned(pod('web', 'NodeLost'))
+  assert.equal(listReplacedOnLostMachines([displaced, pod('web', 'ContainersNotReady')]), [displaced])
 })
 
 test.run()
