@@ -7,7 +7,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { constants } from 'node:fs'
 import { mkdtemp, open, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { Writable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -98,7 +98,7 @@ const MAX_ERROR_LINES = 8
 /** Go would let the heap double between collections. Unlike GOMEMLIMIT, a ratio suits a repository of any size. */
 const SAVE_MEMORY = { GOGC: '20' }
 const KILLED =
-  'restic was killed, probably because the machine ran out of memory; check "journalctl -k" there, and free some memory'
+  'restic was killed, probably because the machine ran short of memory; check "flotilla top", and limit or move a workload'
 
 /** Resolves with standard output. Removes stale locks, and waits briefly for others. Rejects with `ResticError`. */
 export async function restic(repository: Repository, args: readonly string[], options: ResticOptions): Promise<string> {
@@ -135,7 +135,10 @@ async function runOnce(repository: Repository, args: readonly string[], director
   signal.throwIfAborted()
   // An orphaned restic would take the end of its input for the end of the data.
   const [program = '', ...rest] = [...prefix, 'setpriv', '--pdeathsig', 'KILL', 'restic', ...access, ...args]
-  rest.push(...(cacheDir ? ['--cache-dir', cacheDir] : ['--no-cache']), ...(gate ? ['--exclude-file', gate] : []))
+  rest.push(
+    ...(cacheDir ? ['--cache-dir', resolve(cacheDir)] : ['--no-cache']),
+    ...(gate ? ['--exclude-file', gate] : []),
+  )
   const tuning = { RESTIC_PROGRESS_FPS: '1', ...(isBackground && SAVE_MEMORY) }
   const child = spawn(program, rest, { env: { ...env, ...tuning }, cwd: '/', detached: true })
   if (child.pid !== undefined) killFirstIfOutOfMemory(child.pid)

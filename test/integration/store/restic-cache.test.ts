@@ -1,7 +1,7 @@
 // extended, deadline: 60 s
 /** restic's caches on real disks. */
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
 import * as assert from 'uvu/assert'
 import { createCache } from '../../../controllers/backups/repository/cache.ts'
 import { withCache } from '../../../lib/restic/cache.ts'
@@ -29,6 +29,22 @@ test('restic uses no cache if the disk is almost full, or the directory cannot b
   await disk.resize(400)
   await restic(repository, ['snapshots'], { cacheDir, signal })
   assert.not.equal(readdirSync(cacheDir), [])
+})
+
+test('a relative cache directory is below the working directory', async () => {
+  await using storage = await startRestServer()
+  const repository = { url: storage.url, credentials: { RESTIC_PASSWORD: 'the-password', ...storage.env } }
+  // restic runs in the root directory, where this path is another temporary directory.
+  const cacheDir = relative('/', tempDir())
+  const previous = process.cwd()
+  process.chdir(tempDir())
+  try {
+    await restic(repository, ['init'], { signal })
+    await restic(repository, ['snapshots'], { cacheDir, signal })
+    assert.not.equal(readdirSync(cacheDir), [])
+  } finally {
+    process.chdir(previous)
+  }
 })
 
 test('an idle cache is removed if it is too large for its disk, and so is the cache of a killed check', async () => {
