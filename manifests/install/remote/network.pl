@@ -37,7 +37,7 @@ sub list_sockets {
       my $packed = pack "L*", map { hex } unpack "(A8)*", $hex_address;
       my $address = inet_ntop($table eq $protocol ? AF_INET : AF_INET6, $packed);
       my $process = $process_by_inode{$inode} // "/nonexistent";
-      my ($service) = map { m{/system\.slice/(?:.*/)?([^/]+\.service)$} } read_lines("$process/cgroup");
+      my ($service) = map { m{/(?:system|flotilla)\.slice/(?:.*/)?([^/]+\.service)$} } read_lines("$process/cgroup");
       my ($program) = read_lines("$process/comm");
       printf "socket=%s %s %d %s %s\n", $protocol, $address, hex $hex_port, $service // "-", $program // "-";
     }
