@@ -24,7 +24,8 @@ function writesData(pod: Readonly<Pod>): boolean {
   return writesVolume || listDataHostPaths(pod).length > 0 || findUnmountedData(pod) !== undefined
 }
 
-function usesExclusiveClaim({ metadata, spec }: Readonly<Pod>, claims: OverlapSources['claims']): boolean {
+/** Whether one of the pod's claims has the access mode ReadWriteOncePod. */
+export function usesExclusiveClaim({ metadata, spec }: Readonly<Pod>, claims: OverlapSources['claims']): boolean {
   const names = (spec.volumes ?? []).flatMap(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName ?? [])
   return names.some((name) =>
     claims.get(`${metadata.namespace}/${name}`)?.spec.accessModes?.includes('ReadWriteOncePod'),

@@ -2,6 +2,7 @@
  * Replaces the workloads that are down on a machine that is Ready, but cannot write to its disk or manage containers.
  * Grace periods are measured on this process's clock, and start over with a new leader.
  */
+
 import type { Deployment, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { describeFault, findDiskFailure, findPodFault } from '../../../crds/machine/machine-faults.ts'
@@ -15,6 +16,7 @@ import { machineOfPod } from '../../../lib/workloads/pod-state.ts'
 import { machinesOfUnit } from '../../../lib/workloads/unit-state.ts'
 import { workloadKey } from '../../drain/last-replica.ts'
 import { type FaultSuspension, findFaultSuspension } from '../eviction-limiter.ts'
+import { usesExclusiveClaim } from '../overlap.ts'
 import type { Action } from '../plan.ts'
 import type { PodAction } from '../pods.ts'
 import { FAULT_GRACE_MS, type PodContext, planPod } from './pods.ts'
@@ -109,8 +111,7 @@ function createLookups({ claims, volumes, deployments }: FaultSources): Omit<Pod
       if (volume === undefined) return false
       return isDeclaredShared(volume) || (affinityTerms(volume) === undefined && volume.spec.hostPath === undefined)
     },
-    isExclusiveClaim: (namespace, name) =>
-      claims.get(`${namespace}/${name}`)?.spec.accessModes?.includes('ReadWriteOncePod') ?? false,
+    usesExclusiveClaim: (pod) => usesExclusiveClaim(pod, claims),
     isRecreated: (pod) => deployments.get(workloadKey(pod) ?? '')?.spec.strategy?.type === 'Recreate',
   }
 }

@@ -12,8 +12,8 @@ export interface PodContext {
   readonly faultSeenAtMs: number
   /** Whether other machines can mount the claim's volume. */
   readonly isSharedClaim: (namespace: string, name: string) => boolean
-  /** Whether the claim has the access mode ReadWriteOncePod. */
-  readonly isExclusiveClaim: (namespace: string, name: string) => boolean
+  /** Whether one of the pod's claims has the access mode ReadWriteOncePod. */
+  readonly usesExclusiveClaim: (pod: Readonly<Pod>) => boolean
   /** Whether the pod belongs to a Deployment with the Recreate strategy. */
   readonly isRecreated: (pod: Readonly<Pod>) => boolean
 }
@@ -40,7 +40,7 @@ export function planPod(pod: Readonly<Pod>, context: PodContext): PodRemedy | un
   const kind = controllerKind(pod)
   if (kind === undefined || kind === 'DaemonSet' || isMirror(pod) || usesLocalData(pod, context)) return undefined
   const { creationTimestamp, deletionTimestamp, deletionGracePeriodSeconds = 0 } = pod.metadata
-  const mayOverlap = isReplica(pod) && !context.isRecreated(pod) && !usesExclusiveClaim(pod, context)
+  const mayOverlap = isReplica(pod) && !context.isRecreated(pod) && !context.usesExclusiveClaim(pod)
   if (deletionTimestamp) {
     if (!mayOverlap || !deletionGracePeriodSeconds) return undefined
     return { do: 'remove', afterMs: deletionGracePeriodSeconds * 1_000 + FAULT_GRACE_MS }
@@ -62,11 +62,6 @@ function mayHaveSucceeded({ spec, status }: Readonly<Pod>): boolean {
     ({ state, lastState }) => state?.running || state?.terminated || lastState?.terminated,
   )
   return restartPolicy !== 'Always' && hasStarted
-}
-
-function usesExclusiveClaim({ metadata, spec }: Readonly<Pod>, { isExclusiveClaim }: PodContext): boolean {
-  const claims = (spec.volumes ?? []).flatMap(({ persistentVolumeClaim }) => persistentVolumeClaim ?? [])
-  return claims.some(({ claimName }) => isExclusiveClaim(metadata.namespace ?? '', claimName))
 }
 
 function hasRunningContainer({ status }: Readonly<Pod>): boolean {
