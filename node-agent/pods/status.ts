@@ -192,7 +192,7 @@ function stateOf(view: PodView, container: PodContainer, newest: EngineContainer
   const startFailure = refusal ?? view.startFailures.get(container.name)
   if (newest !== undefined && isRunning(newest)) return { running: { startedAt: seconds(newest.startedAt) } }
   const isDone = newest !== undefined && hasExited(newest) && isTerminating(view)
-  if (view.hold !== undefined && !isTerminating(view))
+  if (view.hold !== undefined && !isTerminating(view) && !hasCompleted(view, container, newest))
     return { waiting: { reason: 'DiskExhausted', message: view.hold.message } }
   if (startFailure && !isDone) return { waiting: waitingState(startFailure, view.nowMs) }
   if (newest === undefined || !hasExited(newest)) return { waiting: { reason: waitingReason(view, container) } }
@@ -203,6 +203,13 @@ function stateOf(view: PodView, container: PodContainer, newest: EngineContainer
   if (startAt(view, container.name, newest) <= view.nowMs) return { terminated: terminated(view, newest) }
   const message = `back-off ${duration(backoffMs)} restarting failed container=${container.name} pod=${view.pod.metadata.name}_${view.pod.metadata.namespace}(${view.pod.metadata.uid})`
   return { waiting: { reason: 'CrashLoopBackOff', message } }
+}
+
+/** An init container that has succeeded, or a debug container that has exited. */
+function hasCompleted({ pod }: PodView, container: PodContainer, newest: EngineContainer | undefined): boolean {
+  if (isEphemeral(pod, container)) return newest !== undefined && hasExited(newest)
+  const isInit = pod.spec.initContainers?.includes(container) === true && !isSidecar(container)
+  return isInit && hasSucceeded(newest)
 }
 
 function willRestart({ pod }: PodView, container: PodContainer, ended: EngineContainer): boolean {

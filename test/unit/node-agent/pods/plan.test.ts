@@ -417,4 +417,13 @@ test('a held pod is stopped without finishing, says why, and starts again when t
   assert.equal(plan(stopped), ['make sandbox #1'])
 })
 
+test('the init and debug containers that have finished in a held pod remain terminated', () => {
+  const spec = { initContainers: init('setup'), ephemeralContainers: init('debug') } as Partial<Pod['spec']>
+  const stopped = view({ spec, seen: [{ state: 'exited' }, ended('setup'), ended('debug'), ended('web')] })
+  const status = computePodStatus({ ...stopped, hold: { message: 'it was filling the disk' } }, { address: '10.0.0.1' })
+  const lists = [status.initContainerStatuses, status.ephemeralContainerStatuses, status.containerStatuses]
+  const states = lists.flatMap((list) => Object.keys(list?.[0]?.state ?? {}))
+  assert.equal(states, ['terminated', 'terminated', 'waiting'])
+})
+
 test.run()
