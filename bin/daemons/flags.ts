@@ -1,7 +1,7 @@
 /** Shared flags. A flag overrides the environment (FLOTILLA_*), which overrides the default. */
 import { readFile } from 'node:fs/promises'
 import { createSecureContext } from 'node:tls'
-import { InvalidArgumentError, Option } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { parseDurationMs } from '../../crds/kind/duration.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { describeFileError } from '../cli/terminal/failure.ts'
@@ -18,6 +18,11 @@ export const leaseDurationOption = (what: string) =>
     .env('FLOTILLA_LEASE_DURATION')
     .argParser(parseLeaseDuration)
     .default(DEFAULT_LEASE_DURATION_MS, '8s')
+
+/** Whether the user has chosen the lease, with the flag or its variable. It may still equal the default. */
+export function isLeaseGiven(command: Command): boolean {
+  return command.getOptionValueSource('leaseDuration') !== 'default'
+}
 
 /**
  * `--lease-duration`: how long a machine is considered alive after its last heartbeat. Returns milliseconds. Lease

@@ -8,7 +8,7 @@ import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { type CommandContext, runLocalCommand, withExamples } from '../cli/client/session.ts'
 import type { Io } from '../cli/terminal/io.ts'
 import { configDirOption } from '../cli/terminal/options.ts'
-import { type LeaseDurationFlag, leaseDurationOption } from '../daemons/flags.ts'
+import { isLeaseGiven, type LeaseDurationFlag, leaseDurationOption } from '../daemons/flags.ts'
 import { parseAdvertiseHost } from '../daemons/server-flags.ts'
 import { joinWithBootstrapUrl } from './bootstrap/commands.ts'
 import { type Labels, labelOption } from './labels.ts'
@@ -46,7 +46,7 @@ export function addJoinCommand(program: Command, io: Io): void {
     .action((server, options, { args }) =>
       runLocalCommand(io, async (session) => {
         const url = server === '-' ? (await (await import('node:stream/consumers')).text(io.stdin)).trim() : server
-        const hasOwnLease = command.getOptionValueSource('leaseDuration') !== 'default'
+        const hasOwnLease = isLeaseGiven(command)
         await joinFleet([url, ...args.slice(1)], { ...options, hasOwnLease }, session)
       }),
     )
@@ -83,7 +83,7 @@ async function joinFleet(
     if ([token, caHash, asServer, advertiseHost, extraArgument].some((given) => given !== undefined))
       throw new Error('a bootstrap URL is complete: remove --token, --ca-hash, --server and any further argument')
     rejectAgentFlags(flags)
-    return joinWithBootstrapUrl(server, { name, configDir, start, leaseDuration }, session)
+    return joinWithBootstrapUrl(server, { name, configDir, start, leaseDuration, hasOwnLease }, session)
   }
   const { parseJoinCredentials, secretOf } = await import('../../lib/join/credentials.ts')
   const invitation = parseJoinCredentials({ server, token, caHash, asServer, extraArgument })

@@ -5,17 +5,17 @@ import { type Command, Option } from 'commander'
 import { BOOTSTRAP_PORT, parseAddress, parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
 import { hideInProcessList } from '../../../lib/os/process-list.ts'
-import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { type CommandContext, runLocalCommand, withExamples } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 import { configDirOption, dataDirOption } from '../../cli/terminal/options.ts'
-import { type LeaseDurationFlag, leaseDurationOption } from '../../daemons/flags.ts'
+import { isLeaseGiven, type LeaseDurationFlag, leaseDurationOption } from '../../daemons/flags.ts'
 import { parseAdvertiseHost } from '../../daemons/server-flags.ts'
 
 interface HostFlags extends LeaseDurationFlag {
   readonly name?: string | undefined
   readonly configDir: string
   readonly start: boolean
+  readonly hasOwnLease: boolean
 }
 
 interface BootstrapFlags extends HostFlags {
@@ -50,9 +50,10 @@ export function addBootstrapCommand(program: Command, io: Io): void {
     .addOption(configDirOption())
     .addOption(leaseDurationOption('machine lease of the services that it starts; timeouts scale with it (2s to 5m)'))
     .option('--no-start', 'print the commands to run (by default, root on a systemd host installs the services)')
-    .action((url: string | undefined, flags: BootstrapFlags) =>
-      runLocalCommand(io, (session) => bootstrap(url ?? session.env.FLOTILLA_BOOTSTRAP_URL, flags, io, session)),
-    )
+    .action((url: string | undefined, options: Omit<BootstrapFlags, 'hasOwnLease'>, self: Command) => {
+      const flags = { ...options, hasOwnLease: isLeaseGiven(self) }
+      return runLocalCommand(io, (session) => bootstrap(url ?? session.env.FLOTILLA_BOOTSTRAP_URL, flags, io, session))
+    })
   withExamples(command, [
     "flotilla bootstrap 'flotilla://peers/10.0.0.1,10.0.0.2,10.0.0.3#bootstrap:3:…'",
     "flotilla bootstrap 'https://discovery.example.com/TOKEN#bootstrap:3:…' --address 10.0.0.1 --no-start",
@@ -81,9 +82,9 @@ async function bootstrap(text: string | undefined, flags: BootstrapFlags, io: Io
   })
 }
 
-function settingsOf({ leaseDuration }: LeaseDurationFlag): Map<string, string> {
-  const isDefault = leaseDuration === DEFAULT_LEASE_DURATION_MS
-  return new Map(isDefault ? [] : [['FLOTILLA_LEASE_DURATION', `${leaseDuration / 1_000}s`]])
+/** Without the setting, the services take the lease of the fleet that they join. */
+function settingsOf({ leaseDuration, hasOwnLease }: HostFlags): Map<string, string> {
+  return new Map(hasOwnLease ? [['FLOTILLA_LEASE_DURATION', `${leaseDuration / 1_000}s`]] : [])
 }
 
 /** Starts the service and waits until this host is a member. */

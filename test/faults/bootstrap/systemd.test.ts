@@ -40,7 +40,10 @@ test('three hosts become servers despite a power cut, and a fourth becomes a mac
   await printed('one', 'journalctl -u flotilla-bootstrap -o cat', /^ready: this host is a server and machine one$/m)
   await printed('two', 'flotilla cluster status', /3 of 3 members are healthy/)
 
-  assert.match(await on('four', join), /^ready: this host is machine four$/m)
+  // The fixture gives every host its own lease.
+  await on('four', 'rm /etc/flotilla/agent.env')
+  assert.match(await on('four', `flotilla join '${url}' --lease-duration 8s`), /^ready: this host is machine four$/m)
+  assert.match(await on('four', 'cat /etc/flotilla/agent.env'), 'FLOTILLA_LEASE_DURATION="8s"')
   await printed('four', 'systemctl show -P ActiveState flotilla-bootstrap', /^inactive$/)
   await printed('three', 'flotilla get machines --no-headers | grep -cw True', /^4$/)
   assert.is(await on('four', 'find /var/lib/flotilla /etc/flotilla -name ca.key'), '')
