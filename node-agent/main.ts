@@ -194,7 +194,11 @@ function createMeters(
 }
 
 function createWorkloads({ driver }: AgentOptions, manager: SubsystemState): Workloads {
-  return new Workloads({ slices: driver.slices, pods: () => manager.podControl, units: () => manager.listUnits?.() })
+  return new Workloads({
+    slices: driver.slices,
+    pods: () => manager.podControl,
+    units: () => manager.listLocalUnits?.(),
+  })
 }
 
 function createServicesRunnable(

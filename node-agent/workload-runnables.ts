@@ -37,6 +37,9 @@ export async function createUnitsRunnable(
     onSynced: (listUnits) => {
       manager.listUnits = listUnits
     },
+    onLoaded: (listUnits) => {
+      manager.listLocalUnits = listUnits
+    },
     onSocketScanner: (requestScan) => {
       manager.requestSocketScan = requestScan
     },

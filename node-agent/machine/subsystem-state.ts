@@ -33,6 +33,8 @@ export interface SubsystemState {
   podControl?: PodControl | undefined
   /** Absent until the API server has sent the machine's units. */
   listUnits?: () => readonly Readonly<Unit>[]
+  /** Like `listUnits`, but until then it lists the cached Units, which run without the server. */
+  listLocalUnits?: () => readonly Readonly<Unit>[]
   /** Undefined until the first manifest is found. */
   manifests: ManifestState | undefined
   /** Undefined until the first update pass. */

@@ -199,8 +199,9 @@ async function relievePressure(
     })
     shortage = await measure()
   }
+  if (shortage === undefined) return
   // While the writer is stopped, the disk fills no further, and the other pods are not the cause.
-  if (shortage === undefined || options.diskWriters?.hasHolds()) return
+  if (options.diskWriters?.hasHolds(await listShortDevices(shortage, pressure, options))) return
   const candidates: Candidate[] = []
   for (const pod of evictablePods(state, options))
     if (!isBoundByData(pod)) candidates.push({ pod, usedBytes: await measureFreed(pod, shortage, pressure, options) })
@@ -214,17 +215,17 @@ async function relievePressure(
 /** What the pod's eviction frees on the disk that is short. A pod that is too large to measure counts as the largest. */
 async function measureFreed(
   pod: Readonly<Pod>,
-  { signal }: Shortage,
+  shortage: Shortage,
   pressure: PressureMonitor,
   options: EvictionOptions,
 ): Promise<number> {
   const { dataDir } = options
   const observed = observedOf(uidOf(pod), options)
-  const { data, images } = pressure.dockerDirectories()
+  const { images } = pressure.dockerDirectories()
   try {
-    const shortDevices = await Promise.all((signal.startsWith('nodefs') ? [dataDir] : [data, images]).map(findDevice))
+    const shortDevices = await listShortDevices(shortage, pressure, options)
     const isShort = async (path: string): Promise<boolean> => shortDevices.includes(await findDevice(path))
-    if (SIGNALS[signal].resource === 'inodes') {
+    if (SIGNALS[shortage.signal].resource === 'inodes') {
       let inodes = 0
       for (const path of listEphemeralDirectories(pod, observed, dataDir))
         if (await isShort(path)) inodes += await directoryInodes(path, options.signal)
@@ -238,6 +239,15 @@ async function measureFreed(
     options.log.warn({ err: error, pod: pod.metadata.name }, 'storage usage not measured')
     return error instanceof DeadlineError ? Number.MAX_SAFE_INTEGER : 0
   }
+}
+
+function listShortDevices(
+  { signal }: Shortage,
+  pressure: PressureMonitor,
+  { dataDir }: EvictionOptions,
+): Promise<(number | undefined)[]> {
+  const { data, images } = pressure.dockerDirectories()
+  return Promise.all((signal.startsWith('nodefs') ? [dataDir] : [data, images]).map(findDevice))
 }
 
 async function findDevice(path: string): Promise<number | undefined> {

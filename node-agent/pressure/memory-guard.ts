@@ -10,8 +10,10 @@ import type { GuardOptions } from './guard.ts'
 import {
   chooseForMemory,
   findMemoryShortage,
+  hasHostGrown,
   isMemoryLow,
   type MemoryShortage,
+  type MemorySplit,
   type MemoryState,
   rankConsumers,
 } from './policy.ts'
@@ -47,7 +49,9 @@ const IDLE_SHORTAGE_MS = 500
 export class MemoryGuard {
   readonly #options: GuardOptions
   #stalls: { readonly atMs: number; readonly totalsMs: readonly number[]; readonly share: number } | undefined
-  /** What each workload used when memory became low. */
+  /** When memory became low. */
+  #onset: MemorySplit | undefined
+  /** What each workload used then, or up to a minute ago. */
   #baseline: { readonly atMs: number; readonly used: ReadonlyMap<string, number> } | undefined
   #suspect: Suspect | undefined
   #lastAvailable = 0
@@ -73,6 +77,7 @@ export class MemoryGuard {
 
   #forgetLowMemory(): void {
     this.#stalls = undefined
+    this.#onset = undefined
     this.#baseline = undefined
     this.#shortSinceMs = undefined
   }
@@ -104,10 +109,11 @@ export class MemoryGuard {
   #checkLowMemory(memory: MemoryState, nowMs: number): void {
     const shortage = findMemoryShortage(memory)
     this.#shortSinceMs = shortage ? (this.#shortSinceMs ?? nowMs) : undefined
-    if (shortage && nowMs >= this.#waitsUntilMs && !this.#killBackgroundWork()) this.#relieve(shortage, memory)
+    if (shortage && nowMs >= this.#waitsUntilMs) this.#relieve(shortage, memory)
     if (this.#baseline && nowMs - this.#baseline.atMs < GROWTH_WINDOW_MS) return
-    const used = new Map(this.#measure().map((each) => [keyOfSubject(each.subject), each.used]))
-    this.#baseline = { atMs: nowMs, used }
+    const measured = this.#measure()
+    this.#onset ??= splitMemory(memory, measured)
+    this.#baseline = { atMs: nowMs, used: new Map(measured.map((each) => [keyOfSubject(each.subject), each.used])) }
   }
 
   /** Flotilla's own work yields first. It reports its failure itself, and is retried. */
@@ -127,7 +133,10 @@ export class MemoryGuard {
     const { workloads } = this.#options
     const { available, capacity, threshold } = memory
     const consumers = this.#measure().map((each) => ({ ...each, isGrowing: this.#isGrowing(each) }))
-    const verdict = chooseForMemory(consumers, shortage, capacity)
+    const isHostCause = this.#onset !== undefined && hasHostGrown(this.#onset, splitMemory(memory, consumers))
+    const verdict = chooseForMemory(consumers, shortage, capacity, isHostCause)
+    const isUrgent = verdict !== undefined || shortage === 'Exhausted'
+    if (isUrgent && this.#killBackgroundWork()) return
     if (verdict === undefined) {
       if (this.#baseline) this.#wait(IDLE_SHORTAGE_MS)
       return
@@ -191,4 +200,8 @@ export class MemoryGuard {
     const remaining = workload.members.reduce((sum, { group }) => sum + this.#readUsedMemory(group), 0)
     if (remaining <= workload.used / 2) this.#reportKill(workload)
   }
+}
+
+function splitMemory({ available }: MemoryLevel, workloads: readonly Measured[]): MemorySplit {
+  return { available, workloadBytes: workloads.reduce((sum, { used }) => sum + used, 0) }
 }

@@ -8,6 +8,7 @@ import * as z from 'zod'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { Offender } from '../../crds/machine/offenders.ts'
 import { Unit } from '../../crds/unit/unit.ts'
+import { parseUnit } from '../../crds/unit/unit-syntax.ts'
 import { backoffMs } from '../../lib/async/backoff.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
@@ -127,7 +128,9 @@ export class Offenders {
   findUnitHold(unit: Readonly<Unit>): string | undefined {
     const subjectKey = keyOfSubject({ unit })
     const entry = this.listHeld().findLast((each) => each.subjectKey === subjectKey)
-    return entry && (entry.filled?.message ?? this.findBackoff(entry)?.message)
+    if (entry?.filled) return entry.filled.message
+    // The end of a hold starts the Unit, which would repeat a task such as a migration.
+    return entry && !runsOnce(unit) ? this.findBackoff(entry)?.message : undefined
   }
 
   /** Lets a workload that has waited for room start again. */
@@ -202,6 +205,11 @@ export class Offenders {
     const write = (): Promise<void> => writeRecordFile(this.#path, JSON.stringify([...this.#entries.values()]))
     this.#serializeWrites(write).catch((err: unknown) => this.#options.log.debug({ err }, 'offenders not recorded'))
   }
+}
+
+function runsOnce({ spec }: Readonly<Unit>): boolean {
+  const settings = parseUnit(spec)
+  return settings.last('Service', 'Type') === 'oneshot' && (settings.last('Service', 'Restart') ?? 'no') === 'no'
 }
 
 /** Returns the same entry if nothing has changed, and undefined if it has expired. */

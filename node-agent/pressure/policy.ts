@@ -27,6 +27,12 @@ export interface MemoryState extends Supply {
 /** `Exhausted` is below the threshold. `Imminent` is close to it, with stalls, or with the budget nearly used up. */
 export type MemoryShortage = 'Exhausted' | 'Imminent'
 
+/** The machine's available memory, and what its workloads use together. */
+export interface MemorySplit {
+  readonly available: number
+  readonly workloadBytes: number
+}
+
 export interface Verdict<T> {
   readonly consumer: T
   /** A killed workload restarts on the same machine. An evicted pod is replaced elsewhere. */
@@ -44,6 +50,7 @@ const NEGLIGIBLE_SHARE = 0.05
 const MEMORY_MARGIN = 128 * MIB
 /** The page cache that the workloads keep, however much memory the host's own processes take. */
 const MIN_CACHE = 32 * MIB
+const MIN_ATTRIBUTED_LOSS = 32 * MIB
 const TASK_MARGIN_SHARE = 0.05
 const TASK_THRESHOLD_SHARE = 0.1
 const MAX_CONTAINER_TASKS = 16_384
@@ -64,6 +71,12 @@ export function findMemoryShortage(state: MemoryState): MemoryShortage | undefin
   if (available + freeSwap < threshold) return 'Exhausted'
   const isBudgetUsed = available + freeSwap < MEMORY_MARGIN + MIN_CACHE
   return isMemoryLow(state) && (isBudgetUsed || stallShare >= THRASHING_STALL_SHARE) ? 'Imminent' : undefined
+}
+
+/** Whether the host's own processes have taken most of the memory that the machine has lost since `before`. */
+export function hasHostGrown(before: MemorySplit, now: MemorySplit): boolean {
+  const lost = before.available - now.available
+  return lost >= MIN_ATTRIBUTED_LOSS && now.workloadBytes - before.workloadBytes < lost / 2
 }
 
 function excessOf({ used, requested }: Usage): number {
@@ -90,18 +103,20 @@ export function rankConsumers<T extends Usage>(consumers: readonly T[], capacity
 /**
  * An offender is killed, so that its leak does not travel. Without one, the machine is merely overfull, and a pod is
  * evicted. An imminent shortage stops only a workload that still grows: a large database may stay that close to the
- * threshold for good.
+ * threshold for good. If the host has caused the shortage, no workload is an offender.
  */
 export function chooseForMemory<T extends Consumer>(
   consumers: readonly T[],
   shortage: MemoryShortage,
   capacity: number,
+  isHostCause = false,
 ): Verdict<T> | undefined {
   const candidates = consumers
     .filter((each) => each.isEvictable || excessOf(each) >= NEGLIGIBLE_SHARE * capacity)
     .filter(({ isGrowing }) => shortage === 'Exhausted' || isGrowing)
-  const [consumer] = rankConsumers(candidates, capacity)
-  return consumer && { consumer, action: consumer.isEvictable && !isOffender(consumer, capacity) ? 'Evict' : 'Kill' }
+  const scale = isHostCause ? Number.POSITIVE_INFINITY : capacity
+  const [consumer] = rankConsumers(candidates, scale)
+  return consumer && { consumer, action: consumer.isEvictable && !isOffender(consumer, scale) ? 'Evict' : 'Kill' }
 }
 
 export function areTasksShort({ available, capacity }: Supply): boolean {

@@ -42,6 +42,8 @@ export interface UnitsOptions
   readonly onDriverError: (problem: string | undefined) => void
   /** Called once the units of the machine are known, with a function that lists the current ones. */
   readonly onSynced?: (listUnits: () => readonly Readonly<Unit>[]) => void
+  /** Called at the start, with a function that lists the cached units too until the server has answered. */
+  readonly onLoaded?: (listUnits: () => readonly Readonly<Unit>[]) => void
   readonly onEvent: (unit: Readonly<Unit>, event: UnitEvent, message: string) => void
   /** Lets exclusive units run while the lease is renewed. */
   readonly exclusive: Exclusive
@@ -88,6 +90,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   const sources = await openUnitSources({ client, dataDir, wake, readsSecrets: driver.kind === 'system', log, signal })
   const templates = watchTemplates({ client, wake, log, signal })
   let isOnline = false
+  options.onLoaded?.(() => (isOnline ? units.list() : [...state.cachedUnits.values(), ...units.list()]))
   void informer.ready.then(() => {
     isOnline = true
     options.onSynced?.(units.list)

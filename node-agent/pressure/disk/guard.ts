@@ -95,8 +95,11 @@ export class DiskGuard implements Runnable, DiskWriters {
     return undefined
   }
 
-  hasHolds(): boolean {
-    return this.#listHeld().length > 0
+  /** Ephemeral storage is always on a disk of the agent or of Docker. */
+  hasHolds(devices: readonly (number | undefined)[]): boolean {
+    const isOnDevice = ({ levelKey }: FilledLocation): boolean =>
+      devices.includes(this.#gauges.get(levelKey)?.level.device)
+    return this.#listHeld().some(({ filled }) => filled === undefined || isOnDevice(filled))
   }
 
   subscribe(onChange: () => void): () => void {

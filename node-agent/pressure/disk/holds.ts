@@ -24,7 +24,8 @@ export interface PodHold {
 
 export interface DiskWriters {
   findHold(pod: Readonly<Pod>): PodHold | undefined
-  hasHolds(): boolean
+  /** Whether a writer to one of these devices is stopped. */
+  hasHolds(devices: readonly (number | undefined)[]): boolean
   /** Calls `onChange` when a hold begins or is released, until the returned function is called. */
   subscribe(onChange: () => void): () => void
 }

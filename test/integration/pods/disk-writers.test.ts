@@ -1,5 +1,5 @@
 /** The disk guard on a small disk that holds only volumes. The test writes the files that the pods would. */
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
@@ -65,8 +65,11 @@ test('the growing claim is held and named on a disk of its own, also after a res
     assert.is(guard.findHold(db), undefined)
     const reports = offenders.list().map(({ workload, action }) => `${workload} ${action}`)
     assert.equal(reports, ['default/ReplicaSet/uploads Stopped'])
+    const { dev } = statSync(disk.directory)
+    await until(() => guard.hasHolds([dev]), { what: 'the level of the disk' })
+    assert.not(guard.hasHolds([dev + 1]))
     rmSync(join(disk.directory, 'uploads'), { recursive: true })
-    await until(() => !guard.hasHolds(), { what: 'the hold ends' })
+    await until(() => !guard.hasHolds([dev]), { what: 'the hold ends' })
     assert.equal(offenders.list(), [])
   } finally {
     await stop()

@@ -8,6 +8,7 @@ import {
   chooseForMemory,
   chooseForTasks,
   findMemoryShortage,
+  hasHostGrown,
   type MemoryShortage,
   planContainerTasks,
   planMemoryBudget,
@@ -49,6 +50,14 @@ for (const [name, consumers, shortage, expected] of CHOICES)
     const verdict = chooseForMemory(consumers, shortage, CAPACITY)
     assert.is(verdict && `${verdict.action} ${verdict.consumer.name}`, expected)
   })
+
+test("a leak of the host's own makes no workload an offender", () => {
+  const split = (available: number, used: number) => ({ available: available * MIB, workloadBytes: used * MIB })
+  assert.ok(hasHostGrown(split(200, 450), split(90, 460)))
+  assert.not(hasHostGrown(split(200, 450), split(90, 550)))
+  assert.not(hasHostGrown(split(95, 450), split(90, 450)), 'too little was seen')
+  assert.is(chooseForMemory([pod('db', 450)], 'Exhausted', CAPACITY, true)?.action, 'Evict')
+})
 
 test('stalls count only near the threshold, and free swap postpones the shortage', () => {
   const find = (available: number, stallShare: number, freeSwap = 0) =>
@@ -147,6 +156,14 @@ test('reports and backoffs outlast a restart of the agent, and then expire', asy
   second.prune({ pods: [], units: [LEAK] })
   assert.equal(second.list(), [])
   await second.flush()
+})
+
+test('a Unit that runs once is named, but not started again', async () => {
+  const offenders = await createRecord().open()
+  const migration = unitOf('migrate.service', { content: '[Service]\nType=oneshot\n' })
+  offenders.report({ unit: migration }, KILLED)
+  assert.equal([offenders.list().length, offenders.findUnitHold(migration)], [1, undefined])
+  await offenders.flush()
 })
 
 test('a clock that is set back does not prolong a backoff', async () => {
