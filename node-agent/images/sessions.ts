@@ -24,6 +24,7 @@ import { exitStatus, failureStatus } from '../server/channels.ts'
 import { acceptClient, type CommandClient, type RequestedStreams } from '../server/pods/client.ts'
 import type { UpgradeHandler } from '../server/server.ts'
 import type { LoadedImages } from './index.ts'
+import { createLoadSlots } from './load-slots.ts'
 import { exportPartial } from './partial-export.ts'
 
 type Session = (client: CommandClient, query: URLSearchParams, headers: IncomingHttpHeaders) => Promise<void>
@@ -51,6 +52,7 @@ interface Export {
 export function createImageSessions(images: LoadedImages, guard: RestartGuard): ReadonlyMap<string, UpgradeHandler> {
   const limitPulls = keyedLimiter(PULLS_PER_NAMESPACE, PULL_QUEUE)
   const sendArchive = createArchiveSender()
+  const withLoadSlot = createLoadSlots()
   const load: Session = async (client, query) => {
     const { stdin, stdout, disconnected } = client
     if (stdin === undefined || stdout === undefined) return
@@ -70,9 +72,13 @@ export function createImageSessions(images: LoadedImages, guard: RestartGuard): 
       namespace: query.get(LOAD_NAMESPACE) ?? undefined,
     }
     const recordName = query.get(COPY_IMAGE)
-    const names = recordName
-      ? [await images.copy(recordName, disconnected)]
-      : await images.receive(stdin, options, disconnected)
+    const loadArchive = (archive: Readable) => images.receive(archive, options, disconnected)
+    // A drain's copy is not recorded. Its source limits it, and would disconnect it if it waited here.
+    const receive = () =>
+      options.isRecorded
+        ? withLoadSlot({ ...options, archive: stdin, signal: disconnected }, loadArchive)
+        : loadArchive(stdin)
+    const names = recordName ? [await images.copy(recordName, disconnected)] : await receive()
     stdout.write(names.map((name) => `${name}\n`).join(''))
   }
   const send: Session = async (client, query) => {

@@ -107,8 +107,8 @@ export function startKeepalive(socket: WebSocket): () => void {
     unanswered = 0
   })
   const timer = setInterval(() => {
-    // Pongs cannot be read while the socket is paused by backpressure from the command.
-    if (socket.isPaused) return
+    // Pongs cannot be read while the socket is paused by backpressure, but the waiting client needs a sign of life.
+    if (socket.isPaused) return socket.ping()
     if (unanswered >= MAX_UNANSWERED) socket.terminate()
     else socket.ping()
     unanswered += 1

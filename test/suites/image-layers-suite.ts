@@ -1,5 +1,6 @@
 /** Uploads and copies that omit layers. m1 has the image store under test, and m2 the classic one. */
 import { randomBytes } from 'node:crypto'
+import { EventEmitter, once } from 'node:events'
 import { truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
@@ -191,6 +192,33 @@ test('a machine exports two images at a time, and reads them only as fast as the
     await Promise.all(receivers.map(({ done }) => done))
   }
   await until(() => archives.every((archive) => archive.destroyed), { what: 'the exports end' })
+})
+
+test('a machine loads two uploads at a time, and the others wait for their turn', async () => {
+  const { receive } = m1.loadedImages
+  const admission = new EventEmitter()
+  let startedCount = 0
+  m1.loadedImages.receive = async (...args) => {
+    startedCount += 1
+    if (startedCount <= 2) await once(admission, 'continue')
+    return receive(...args)
+  }
+  const receiveOnM2 = m2.loadedImages.receive
+  let finishedOnM2 = 0
+  m2.loadedImages.receive = (...args) => receiveOnM2(...args).finally(() => finishedOnM2++)
+  // The server runs one load of a namespace at a time.
+  const namespaces = ['first', 'second', 'third', 'fourth']
+  for (const name of namespaces) await m1.admin.create(Namespace, { metadata: { name } })
+  const loads = namespaces.map((name) => load(`${name}/queued:1`, [layer(name)], 0))
+  try {
+    await until(() => finishedOnM2 === 4, { what: 'the other machine has all four' })
+    assert.is(startedCount, 2)
+  } finally {
+    m1.loadedImages.receive = receive
+    m2.loadedImages.receive = receiveOnM2
+    admission.emit('continue')
+  }
+  for (const machines of await Promise.all(loads)) assert.equal(machines, ['m1', 'm2'])
 })
 
 test("another namespace's layer is treated like an unknown one", async () => {
