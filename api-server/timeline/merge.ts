@@ -9,6 +9,7 @@ import { groupBy } from '../../lib/util/group-by.ts'
 import { MERGE_MS, REBOOTED, UNAVAILABLE } from './plan.ts'
 import { byStart } from './retention.ts'
 import { CRASHED, JOB_FAILED, OOM_KILLED } from './sources/crashes.ts'
+import { OFFENSES } from './sources/offenses.ts'
 import { isInterruption } from './visibility.ts'
 
 interface Span {
@@ -179,20 +180,25 @@ function mergeEffects(problems: readonly Span[], nowMs: number): void {
   degraded.isMerged = observedIntervals(degraded.entry, nowMs).every(([startMs, endMs]) => endMs - startMs <= MERGE_MS)
 }
 
-/** The diagnosis has the reason `OOMKilled` too, with another summary. */
+/** The diagnosis has the reason `OOMKilled` and those of the offenses too, with other summaries. */
 function isFailure({ reason, summary }: TimelineEntry): boolean {
-  return reason === CRASHED.reason || reason === JOB_FAILED || summary === OOM_KILLED.summary
+  return reason === CRASHED.reason || reason === JOB_FAILED || summary === OOM_KILLED.summary || isOffense(summary)
+}
+
+function isOffense(summary: string): boolean {
+  return Object.values(OFFENSES).some((offense) => offense.summary === summary)
 }
 
 function explains(failure: TimelineEntry, { reason }: TimelineEntry): boolean {
   if (failure.reason === JOB_FAILED) return JOB_REASONS.includes(reason)
   if ([UNAVAILABLE, SERIES, failure.reason].includes(reason)) return true
-  return failure.reason === CRASHED.reason && CRASH_REASONS.includes(reason)
+  return (failure.reason === CRASHED.reason || isOffense(failure.summary)) && CRASH_REASONS.includes(reason)
 }
 
 function absorbFailures(problem: Span, failures: readonly Span[]): void {
   const entries = failures.map(({ entry }) => entry)
-  const main = entries.find(({ reason }) => reason === OOM_KILLED.reason) ?? entries.at(-1)
+  const main =
+    entries.find(({ reason, summary }) => reason === OOM_KILLED.reason || isOffense(summary)) ?? entries.at(-1)
   if (main === undefined) return
   absorb(problem, ...failures)
   const { reason, summary, cause, machine } = main

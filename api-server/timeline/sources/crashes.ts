@@ -5,9 +5,12 @@ import { Job, Machine, Pod, Unit } from '../../../crds/index.ts'
 import type { RelatedObjects } from '../../../crds/kind/kind.ts'
 import { ONE_OFF_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { RESIZED } from '../../../crds/kubernetes/pod/resize.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
 import { isInterruption } from '../../../lib/workloads/exits.ts'
+import { ownerChain } from '../../../lib/workloads/owner-chain.ts'
 import { controllerKind } from '../../../lib/workloads/owner-references.ts'
 import { type Detector, type Finding, findWorkload, toRef } from './detector.ts'
+import { describeOffense, findOffense } from './offenses.ts'
 
 type Failure = Pick<Finding, 'reason' | 'summary' | 'cause' | 'start'>
 
@@ -21,6 +24,8 @@ interface Exit {
 
 /** How long before the agent a shutdown may stop a container. */
 const SHUTDOWN_MS = 30_000
+/** Those of SIGKILL and SIGTERM. */
+const SIGNAL_EXIT_CODES: readonly number[] = [137, 143]
 export const OOM_KILLED = { reason: 'OOMKilled', summary: 'ran out of memory' } as const
 export const JOB_FAILED = 'JobFailed'
 export const CRASHED = { reason: 'Crashed', summary: 'crashed' } as const
@@ -28,9 +33,10 @@ export const CRASHED = { reason: 'Crashed', summary: 'crashed' } as const
 export const podCrashes: Detector<Pod> = {
   kind: Pod,
   isRelevant: (_, { bytes }) => bytes.includes('"terminated"') || bytes.includes('"Evicted"'),
-  detect: (before, pod, related) => {
+  detect: async (before, pod, related) => {
     if (pod.metadata.deletionTimestamp || pod.metadata.labels?.[ONE_OFF_LABEL] !== undefined) return []
-    return findPodFailures(before, pod, related).map((failure) => {
+    const failures = await findPodFailures(before, pod, related)
+    return failures.map((failure) => {
       return { type: 'Problem', object: toRef(findWorkload(pod, related)), machine: pod.spec.nodeName, ...failure }
     })
   },
@@ -39,12 +45,19 @@ export const podCrashes: Detector<Pod> = {
 export const unitCrashes: Detector<Unit> = {
   kind: Unit,
   isRelevant: ({ bytes }) => bytes.includes('"activeState":"active"'),
-  detect: (before, unit, related) => {
+  detect: async (before, unit, related) => {
     const failure = findUnitFailure(before, unit, Date.now())
     if (failure === undefined) return []
-    const outcome = unit.status?.systemd?.result === 'oom-kill' ? OOM_KILLED : CRASHED
-    const object = toRef(findWorkload(unit, related))
-    return [{ type: 'Problem', object, ...outcome, cause: failure.message, machine: unit.status?.machineName }]
+    const { name } = unit.metadata
+    const { systemd, machineName: machine, conditions } = unit.status ?? {}
+    const finding = { type: 'Problem', object: toRef(findWorkload(unit, related)), machine } as const
+    if (systemd?.result === 'oom-kill') return [{ ...finding, ...OOM_KILLED, cause: failure.message }]
+    const start = new Date(failure.atMs).toISOString()
+    const time = findCondition(conditions, 'Active')?.lastTransitionTime
+    const isSignaled = systemd?.result === 'signal' || SIGNAL_EXIT_CODES.includes(systemd?.exitStatus ?? 0)
+    const offense = await findOffense({ workload: `/${Unit.kind}/${name}`, machine, time, isSignaled }, related)
+    const outcome = offense ? describeOffense(name, offense) : { ...CRASHED, cause: failure.message }
+    return [{ ...finding, ...outcome, start }]
   },
 }
 
@@ -63,16 +76,29 @@ export const failedJobs: Detector<Job> = {
   },
 }
 
-function findPodFailures(before: Readonly<Pod>, pod: Readonly<Pod>, related: RelatedObjects): Failure[] {
+async function findPodFailures(before: Readonly<Pod>, pod: Readonly<Pod>, related: RelatedObjects): Promise<Failure[]> {
   if (pod.status?.reason === 'Evicted') {
     const cause = `pod ${pod.metadata.name}: ${pod.status.message}`
     return before.status?.reason === 'Evicted' ? [] : [{ reason: 'Evicted', summary: 'had a pod evicted', cause }]
   }
   // A Job's retries are routine.
   const isJob = controllerKind(pod) === Job.kind
-  return listNewExits(before, pod)
-    .filter((exit) => exit.reason === OOM_KILLED.reason || (!isJob && !wasStoppedByReboot(pod, exit, related)))
-    .map((exit) => describeExit(pod, exit))
+  const exits = listNewExits(before, pod).filter(
+    (exit) => exit.reason === OOM_KILLED.reason || (!isJob && !wasStoppedByReboot(pod, exit, related)),
+  )
+  return Promise.all(exits.map((exit) => explainExit(pod, exit, related)))
+}
+
+async function explainExit(pod: Readonly<Pod>, exit: Exit, related: RelatedObjects): Promise<Failure> {
+  const { metadata, spec } = pod
+  const { container, exitCode, reason, finishedAt: time } = exit
+  const failure = describeExit(pod, exit)
+  if (reason === OOM_KILLED.reason) return failure
+  const owner = ownerChain(pod).at(-1)
+  const workload = `${metadata.namespace}/${owner?.kind}/${owner?.name}`
+  const isSignaled = SIGNAL_EXIT_CODES.includes(exitCode)
+  const offense = await findOffense({ workload, container, machine: spec.nodeName, time, isSignaled }, related)
+  return offense ? { ...failure, ...describeOffense(`pod ${metadata.name}`, offense) } : failure
 }
 
 /** Just before a restart, the status shows the exit before the latest one again. */

@@ -15,7 +15,7 @@ export interface Detector<T extends ApiObject = ApiObject> {
   readonly kind: Kind
   /** A cheap test, so that routine updates are not parsed. */
   isRelevant(before: Entry, after: Entry): boolean
-  detect(before: Readonly<T>, after: Readonly<T>, related: RelatedObjects): Finding[]
+  detect(before: Readonly<T>, after: Readonly<T>, related: RelatedObjects): Finding[] | Promise<Finding[]>
 }
 
 export const WORKLOADS: readonly Kind[] = [Deployment, StatefulSet, DaemonSet, CronJob, Job, ReplicaSet, Unit]
