@@ -53,6 +53,14 @@ async function findProblem(name: string, reason: string) {
 const untilNamed = (name: string, reason: string) =>
   until(() => findProblem(name, reason), { what: `${reason} of ${name}`, ...SLOW })
 
+async function assertTimelineExplains(name: string, resource: string) {
+  const readEntries = async () =>
+    (await run('status', '--since', '1h')).split('\n').filter((line) => line.includes(name))
+  const cause = new RegExp(`using up a machine's ${resource}|ran out of ${resource}`)
+  await until(async () => cause.test(`${await readEntries()}`), { what: `the entry of ${name}`, ...SLOW })
+  assert.not.match(`${await readEntries()}`, 'crashed')
+}
+
 async function assertBystanderRuns() {
   assert.is(await read('pod/bystander', '{.status.phase} {.status.containerStatuses[0].restartCount}'), 'Running 0')
   assert.match(await fleet.kubectl('exec', 'bystander', '--', 'echo', 'alive'), 'alive')
@@ -78,8 +86,9 @@ for (const [speed, script] of Object.entries({ slow: SLOW_LEAK, fast: FAST_LEAK 
     assert.match(message, /used \d{3}Mi of memory on m1, and was killed/)
     const hasBackedOff = async () => (await read(`unit/${name}`, '{.status.conditions}')).includes('after 20 s')
     await until(hasBackedOff, { what: 'a second kill', ...SLOW })
-    const [, patch = ''] = /-p '(.*)'$/.exec(message) ?? []
-    await fleet.kubectl('patch', 'unit', name, '--type', 'merge', '-p', patch)
+    await assertTimelineExplains(name, 'memory')
+    const [, advice = ''] = /run: flotilla (.*)$/.exec(message) ?? []
+    assert.match(await run(...advice.split(' ')), 'configured')
     await until(async () => !(await findProblem(name, 'MemoryExhausted')), { what: 'its end', ...SLOW })
     await assertBystanderRuns()
     await fleet.clear()
@@ -90,6 +99,7 @@ for (const [speed, script] of Object.entries({ slow: SLOW_LEAK, fast: FAST_LEAK 
     assert.match(await untilNamed(speed, 'MemoryExhausted'), /its container main used \d{3}Mi of memory/)
     const hasRestarted = async () => Number(await read(`pod/${speed}`, '{.status.containerStatuses[0].restartCount}'))
     await until(hasRestarted, { what: 'the restart', ...SLOW })
+    await assertTimelineExplains(`pod/default/${speed}`, 'memory')
     await assertBystanderRuns()
     await fleet.kubectl('delete', 'pod', speed)
   })
@@ -105,6 +115,7 @@ test('a pod that leaks processes reaches its limit, and others can still start t
 test('a Unit without a limit of tasks is killed before the machine has none', async () => {
   await createUnit('forks.service', FORK_LEAK, 'TasksMax=infinity')
   assert.match(await untilNamed('forks.service', 'TasksExhausted'), 'was killed')
+  await assertTimelineExplains('forks.service', 'tasks')
   await assertBystanderRuns()
   await fleet.clear()
 })

@@ -1,10 +1,17 @@
 /** The workloads that a machine has stopped or throttled, with the command that limits each. */
-import { Machine } from '../../../crds/index.ts'
-import { SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { Machine, type Pod, type Unit } from '../../../crds/index.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
+import { quantityNumber } from '../../../crds/kind/quantity.ts'
+import { isComposeObject, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { templateOf } from '../../../crds/kubernetes/pod/template.ts'
+import { isMirror } from '../../../crds/machine/mirror.ts'
 import type { Offender } from '../../../crds/machine/offenders.ts'
 import { findTopOwner } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import type { Warning } from './result.ts'
+
+type Container = Pod['spec']['containers'][number]
 
 interface Finding {
   readonly subject: PartialObject
@@ -23,8 +30,11 @@ const OUTCOMES: Readonly<Record<Offender['action'], string>> = {
   Stopped: 'is stopped until the machine has enough again',
   Throttled: 'gets no more',
 }
-/** The kinds whose pod template `kubectl set resources` can change. */
-const RESIZABLE_KINDS: readonly string[] = ['Deployment', 'StatefulSet', 'DaemonSet', 'ReplicationController']
+/** The kinds that `flotilla set limits` changes. */
+const LIMITABLE_KINDS: readonly string[] = ['Deployment', 'StatefulSet', 'DaemonSet', 'CronJob', 'Unit']
+const MEBIBYTE = 2 ** 20
+const SUGGESTED_MEMORY_MI = 512
+const SUGGESTED_TASKS = 500
 
 /** The latest report of each workload and resource. */
 export function findOffenders(view: View): Finding[] {
@@ -54,47 +64,80 @@ function describe(subject: PartialObject, offender: Offender, machine: string): 
   const { container, resource, used, action, time } = offender
   const user = container === undefined ? 'it' : `its container ${container}`
   const amount = resource === 'memory' || resource === 'disk' ? `${used} of ${resource}` : `${used} ${resource}`
-  const message = `${user} used ${amount} on ${machine}, and ${OUTCOMES[action]}; ${advise(subject, offender, machine)}`
+  const message = `${user} used ${amount} on ${machine}, and ${OUTCOMES[action]}; ${advise(subject, offender)}`
   const summary = `was using up a machine's ${resource}`
   return { subject, summary, warning: { reason: REASONS[resource], message, machine, since: time } }
 }
 
-function advise(subject: PartialObject, offender: Offender, machine: string): string {
+function advise(subject: PartialObject, offender: Offender): string {
   if (offender.resource === 'memory') return adviseOnMemory(subject, offender)
   if (offender.resource === 'tasks') return adviseOnTasks(subject, offender)
-  return adviseOnDisk(subject, offender, machine)
+  return adviseOnDisk(subject, offender)
 }
 
 /** A pod that fills its own ephemeral storage is killed, which frees the space. Other writers are stopped. */
-function adviseOnDisk({ kind, metadata }: PartialObject, { action }: Offender, machine: string): string {
-  const { name, namespace } = metadata
-  if (action === 'Stopped') {
-    const reference = [kind.toLowerCase(), namespace, name].filter(Boolean).join('/')
-    return `delete files with "flotilla exec ${machine} -- rm FILE"; for the directory and other ways, run: flotilla why ${reference}`
-  }
-  const isResizable = RESIZABLE_KINDS.includes(kind) && metadata.labels?.[SERVICE_LABEL] === undefined
-  if (!isResizable) return 'find out why it writes so much outside its volumes'
-  return `to set a limit, run: kubectl set resources ${kind.toLowerCase()}/${name} -n ${namespace} --limits ephemeral-storage=1Gi`
+function adviseOnDisk(subject: PartialObject, { action }: Offender): string {
+  if (action === 'Stopped') return `for the commands that free space, run: flotilla why ${formatTarget(subject)}`
+  if (!isLimitable(subject)) return 'find out why it writes so much outside its volumes'
+  return `to set a limit, run: ${formatLimit(subject, '--ephemeral-storage 1Gi')}`
 }
 
-function adviseOnMemory({ kind, metadata }: PartialObject, { container }: Offender): string {
-  const { name, namespace, labels } = metadata
-  if (kind === 'Unit') return `to set a limit, run: ${formatUnitLimit(name, { memory: '512Mi' })}`
-  if (labels?.[SERVICE_LABEL] !== undefined) return 'to set a limit, add "mem_limit: 512m" to the service'
-  if (!RESIZABLE_KINDS.includes(kind)) return 'set resources.limits.memory in its manifest'
-  const target = `${kind.toLowerCase()}/${name} -n ${namespace}${container ? ` -c ${container}` : ''}`
-  return `to set a limit, run: kubectl set resources ${target} --limits memory=512Mi`
+function adviseOnMemory(subject: PartialObject, { container: name }: Offender): string {
+  const { kind, metadata } = subject
+  const container = findContainer(subject, name)
+  const resources = kind === 'Unit' ? (subject as Unit).spec.resources : container?.resources
+  // A limit below the request is invalid.
+  const requestedMi = Math.ceil(quantityNumber(resources?.requests?.memory ?? 0) / MEBIBYTE)
+  const limitMi = Math.max(SUGGESTED_MEMORY_MI, requestedMi)
+  if (isLimitable(subject)) {
+    const selection = container ? `-c ${container.name} ` : ''
+    return `to set a limit, run: ${formatLimit(subject, `${selection}--memory ${limitMi}Mi`)}`
+  }
+  if (isComposeObject(subject)) {
+    const service = `the service ${metadata.labels?.[SERVICE_LABEL] ?? metadata.name}`
+    return `to set a limit, give ${service} "mem_limit: ${limitMi}m" in its Compose file, and run: flotilla compose up -d`
+  }
+  const field = kind === 'Unit' ? 'spec.resources.limits.memory' : 'resources.limits.memory of the container'
+  return `to set a limit, set ${field} to ${limitMi}Mi ${describeSource(subject)}`
 }
 
 /** Containers all have the same limit of tasks. */
-function adviseOnTasks({ kind, metadata }: PartialObject, { action, used }: Offender): string {
-  if (kind === 'Unit' && action === 'Throttled')
-    return `if that is no leak, raise its limit with: ${formatUnitLimit(metadata.name, { tasks: 2 * Number(used) })}`
-  if (kind === 'Unit') return `to set a limit, run: ${formatUnitLimit(metadata.name, { tasks: 500 })}`
-  const init = metadata.labels?.[SERVICE_LABEL] === undefined ? 'shareProcessNamespace: true' : 'init: true'
-  return `restart it and fix the leak; if the tasks are orphaned zombies, "${init}" reaps them`
+function adviseOnTasks(subject: PartialObject, { action, used }: Offender): string {
+  if (subject.kind !== 'Unit') {
+    const init = isComposeObject(subject) ? 'init: true' : 'shareProcessNamespace: true'
+    return `restart it and fix the leak; if the tasks are orphaned zombies, "${init}" reaps them`
+  }
+  const isThrottled = action === 'Throttled'
+  const purpose = isThrottled ? 'if that is no leak and it needs a higher limit' : 'to set a limit'
+  const tasks = isThrottled ? 2 * Number(used) : SUGGESTED_TASKS
+  if (isLimitable(subject)) return `${purpose}, run: ${formatLimit(subject, `--tasks ${tasks}`)}`
+  return `${purpose}, set spec.resources.limits.tasks to ${tasks} ${describeSource(subject)}`
 }
 
-function formatUnitLimit(name: string, limits: object): string {
-  return `kubectl patch unit ${name} --type merge -p '${JSON.stringify({ spec: { resources: { limits } } })}'`
+/** Compose, an operator or a machine would undo a change of its object. */
+function isLimitable(subject: PartialObject): boolean {
+  const isManaged = isComposeObject(subject) || isMirror(subject) || controllerOf(subject.metadata) !== undefined
+  return LIMITABLE_KINDS.includes(subject.kind) && !isManaged
+}
+
+function describeSource(subject: PartialObject): string {
+  if (isMirror(subject)) return 'in its static manifest on the machine'
+  const owner = controllerOf(subject.metadata)
+  return owner ? `through its ${owner.kind} ${owner.name}` : 'in its manifest, and then delete and apply it'
+}
+
+function findContainer(subject: PartialObject, name: string | undefined): Container | undefined {
+  const pod = (subject.kind === 'Pod' ? subject : templateOf(subject as ApiObject)) as Pod | undefined
+  const { containers = [], initContainers = [] } = pod?.spec ?? {}
+  return [...containers, ...initContainers].find((container) => container.name === name)
+}
+
+function formatLimit(subject: PartialObject, options: string): string {
+  return `flotilla set limits ${formatTarget(subject)} ${options}`
+}
+
+function formatTarget({ kind, metadata: { namespace, name } }: PartialObject): string {
+  const target = [kind.toLowerCase(), namespace, name].filter(Boolean).join('/')
+  // A unit's name may have systemd's escapes.
+  return target.includes('\\') ? `'${target}'` : target
 }

@@ -1,8 +1,16 @@
 /** `flotilla set application`, and the commands for each of its settings. The server validates the values. */
 
 import { UNITS_NAMESPACE } from '../../../crds/group.ts'
-import { DaemonSet, Deployment, type Pod, PodDisruptionBudget, StatefulSet, Unit } from '../../../crds/index.ts'
-import type { ObjectOf } from '../../../crds/kind/kind.ts'
+import {
+  CronJob,
+  DaemonSet,
+  Deployment,
+  type Pod,
+  PodDisruptionBudget,
+  StatefulSet,
+  Unit,
+} from '../../../crds/index.ts'
+import type { Kind, ObjectOf } from '../../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
 import { isParent, parentName } from '../../../crds/unit/unit-set.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
@@ -23,6 +31,7 @@ import {
   type Settings,
 } from './plan.ts'
 
+type Replicated = Exclude<Application, CronJob>
 type Autoscaler = ObjectOf<typeof HorizontalPodAutoscaler>
 
 interface SendOptions {
@@ -44,7 +53,7 @@ const SILENT_DRY_RUN = { query: { dryRun: 'All' }, onWarning: (): void => undefi
 export async function setApplication(session: Session, word: string, settings: Settings): Promise<void> {
   checkSettings(settings)
   const { replicas, maxUnavailable } = settings
-  const reference = await resolveApplication(session, word)
+  const reference = await resolveApplication(session, word, settings.limits ? [...KINDS, CronJob] : KINDS)
   const autoscaler = replicas === undefined ? undefined : await findAutoscaler(session, reference)
   const specSettings: Settings = autoscaler ? { ...settings, replicas: undefined } : settings
 
@@ -89,7 +98,7 @@ function prepareMinimum({ api, signal }: Session, autoscaler: Autoscaler, replic
 
 async function prepareBudget(session: Session, reference: Reference, limit: string): Promise<Write> {
   const { api, signal } = session
-  const application = await readApplication(session, reference)
+  const application = (await readApplication(session, reference)) as Replicated
   const labels = readMemberLabels(application) ?? {}
   const client = typedClient(api)
   const scope = { namespace: reference.namespace ?? UNITS_NAMESPACE, signal }
@@ -126,9 +135,13 @@ async function prepareBudget(session: Session, reference: Reference, limit: stri
   return { permission: { ...budgets, verb: 'create' }, send: create }
 }
 
-async function resolveApplication(session: Session, word: string): Promise<Reference> {
+async function resolveApplication(
+  session: Session,
+  word: string,
+  kinds: readonly Pick<Kind, 'group' | 'kind'>[],
+): Promise<Reference> {
   const reference = await resolveReference(session, word)
-  if (KINDS.some(({ group, kind }) => group === reference.type.group && kind === reference.type.kind)) return reference
+  if (kinds.some(({ group, kind }) => group === reference.type.group && kind === reference.type.kind)) return reference
   const scale = `flotilla compose -p ${reference.namespace} scale ${reference.name}=COUNT`
   const hint = reference.type.kind === 'Service' ? `; to scale a Compose service: ${scale}` : ''
   throw new Error(`${word} is not a unit, a Deployment, a StatefulSet or a DaemonSet${hint}`)
@@ -158,10 +171,13 @@ async function patchSpec(
     return (value as Application).metadata.generation !== application.metadata.generation
   })
   const name = formatReference(reference)
-  return isChanged ? `${name} configured; "flotilla status ${name}" shows the rollout` : `${name} unchanged`
+  if (!isChanged) return `${name} unchanged`
+  const effect =
+    reference.type.kind === CronJob.kind ? 'its next run has the change' : `"flotilla status ${name}" shows the rollout`
+  return `${name} configured; ${effect}`
 }
 
-function readMemberLabels(application: Application): Readonly<Record<string, string>> | undefined {
+function readMemberLabels(application: Replicated): Readonly<Record<string, string>> | undefined {
   if (!isUnit(application)) return (application.spec.template as Pod).metadata.labels
   return isParent(application) ? application.spec.template?.labels : application.metadata.labels
 }

@@ -8,7 +8,7 @@ import type { Settings } from './plan.ts'
 export function addSetCommands(program: Command, io: Io): void {
   const set = program
     .command('set')
-    .summary("set an application's requests, probe, replicas and more")
+    .summary("set an application's requests, limits, replicas and more")
     .description(
       'Changes objects in the fleet. Make the same change in your manifests, because applying them can revert it.',
     )
@@ -57,6 +57,7 @@ export function addSetCommands(program: Command, io: Io): void {
   addSetting('budget', 'create or change the PodDisruptionBudget', 'deployment/prod/shop')
     .option('--max-unavailable <count>', 'number or percentage of replicas that drains may stop at once', '1')
     .action((word, options) => change(io, options, word, options))
+  addLimits(set, io)
   addFailover(set, io)
   addIsolation(set, io)
 }
@@ -70,6 +71,25 @@ async function change(
   await runClient(io, options, async (session) =>
     (await import('./applications.ts')).setApplication(session, word, settings),
   )
+}
+
+function addLimits(set: Command, io: Io): void {
+  const command = withNamespace(withKubeconfig(set.command('limits')))
+    .summary('set the most that an application may use; pods are replaced')
+    .description(
+      'Sets the most that a unit or a container may use. Pods are replaced, and a container without a request then requests its limit.',
+    )
+    .argument('<application>', 'a unit, or KIND/[NAMESPACE/]NAME of a Deployment, StatefulSet, DaemonSet or CronJob')
+    .option('--cpu <cores>', 'such as 500m or 2')
+    .option('--memory <bytes>', 'such as 512Mi')
+    .option('--tasks <count>', 'for a unit: processes and threads')
+    .option('--ephemeral-storage <bytes>', 'for a container: its writable layer, log and emptyDirs, such as 1Gi')
+    .option('-c, --container <name>', 'container to change (default: the only one, or those without that limit)')
+    .action((word, options) => change(io, options, word, { limits: options, container: options.container }))
+  withExamples(command, [
+    'flotilla set limits deployment/shop --memory 512Mi',
+    'flotilla set limits worker.service --memory 256Mi --tasks 500',
+  ])
 }
 
 function addFailover(set: Command, io: Io): void {

@@ -71,7 +71,8 @@ export const EQUIVALENTS: ReadonlyMap<string, string> = new Map([
     'compose volumes': 'Use "flotilla volume list -n PROJECT".',
     'compose wait': 'Use "flotilla compose run SERVICE", which waits and returns the exit code.',
     'compose watch': 'Use "flotilla compose up -d" after each change.',
-    'set resources': 'Use "flotilla set requests KIND/NAME --memory SIZE", or "kubectl set resources" for limits.',
+    'set resources':
+      'Use "flotilla set requests KIND/NAME --memory SIZE", or "flotilla set limits KIND/NAME --memory SIZE".',
     'backups status': LIST_BACKUPS,
     'backups list': LIST_BACKUPS,
     'backups ls': LIST_BACKUPS,
