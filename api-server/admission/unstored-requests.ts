@@ -47,6 +47,7 @@ const CONNECT_SUBRESOURCES: ReadonlyMap<string, string> = new Map([
   ['images', 'Images'],
   ['import', 'Import'],
   ['export', 'Export'],
+  ['files', 'Files'],
 ])
 
 /** Call after authorization, before a request is forwarded to an agent or a pod. Throws if it is rejected. */
@@ -75,6 +76,7 @@ function sessionOptions(query: URLSearchParams): object {
     ...(query.has('container') && { container: query.get('container') }),
     ...(query.has('command') && { command: query.getAll('command') }),
     ...(query.has('do') && { action: query.get('do') }),
+    ...(query.has('path') && { path: query.get('path') }),
     ...(ports.length > 0 && { ports }),
   }
 }

@@ -17,11 +17,14 @@ export const ExportSettings = z.object({
   allowLive: z.literal('true').optional(),
 })
 
-const ExportRequest = ExportSettings.extend({
+export const BoundClaim = z.object({
   namespace: z.string(),
   claimName: z.string(),
   volumeName: z.string().regex(/^[a-z0-9][a-z0-9.-]*$/),
 })
+export type BoundClaim = z.infer<typeof BoundClaim>
+
+const ExportRequest = ExportSettings.extend(BoundClaim.shape)
 export type ExportRequest = z.infer<typeof ExportRequest>
 
 export function exportQuery(request: ExportRequest): URLSearchParams {

@@ -110,6 +110,8 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(['patch', 'update'], FLOTILLA, 'datacopies'),
     rule(['create'], FLOTILLA, 'volumetransfers/import'),
     rule(['create'], '', 'persistentvolumeclaims/export'),
+    // A pod that mounts the claim could do the same.
+    rule(['create'], '', 'persistentvolumeclaims/files'),
     rule(['create', 'delete'], '', 'namespaces/images'),
     rule(WRITE, FLOTILLA, 'restoretests'),
     // Kubernetes' `edit` role lacks this, although it can replace a pod with one of any size.

@@ -37,6 +37,8 @@ export const SERVER_FEATURES = [
   'DNSNames',
   // `/flotilla.dev/timeline`.
   'Timeline',
+  // `persistentvolumeclaims/NAME/files`.
+  'ClaimFiles',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

@@ -1,8 +1,10 @@
 // extended, deadline: 600 s
 /** Writers fill the small disk of a machine, beside a database that has more data than they do and writes a little. */
+import { appendFile, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine, Pod, Unit } from '../../crds/index.ts'
+import type { FileEntry } from '../../lib/agent-api/volume-files.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { createTenant, type TestUser } from '../support/auth/team.ts'
@@ -122,7 +124,43 @@ async function fillWithUnit(name: string, setting: string, script: string, clean
   await waitFor(`status names ${name}`, async () => new RegExp(`${name}.service: it used`).test(await run(['status'])))
   await onMachine(cleanUp)
   await waitFor(`${name} runs again`, async () => (await readActive())?.status === 'True')
+  await assertTimelineExplains(`${name}.service`)
   return message
+}
+
+/** The arguments of the two commands in the message of the stopped writer. */
+async function readAdvice(): Promise<{ list: string[]; remove: (path: string) => string[] }> {
+  const hold = findHold(await waitForPod('uploads', findHold)) ?? ''
+  const [, list = '', remove = ''] = /"flotilla (volume files .*?)" and "flotilla (.*?) FILE"/.exec(hold) ?? []
+  return { list: list.split(' '), remove: (path) => [...remove.split(' '), path] }
+}
+
+async function restartWriter(): Promise<void> {
+  await run(['volume', 'delete-files', 'pvc/uploads', '-n', 'shop', 'ran'], tenant)
+  await kubectl('delete', 'pod', '-l', 'app=uploads')
+  await waitForPod('uploads', findHold)
+}
+
+/** Takes every free block. */
+async function fillDisk(file: string): Promise<void> {
+  const { bavail, bsize } = await statfs(dataDir)
+  await runOrThrow('fallocate', ['-l', String(bavail * bsize - 8 * 2 ** 20), file])
+  const block = Buffer.alloc(bsize)
+  for (;;) {
+    const error = await appendFile(file, block).catch((failure: NodeJS.ErrnoException) => failure)
+    if (error) return assert.is(error.code, 'ENOSPC')
+  }
+}
+
+async function assertTimelineExplains(name: string): Promise<void> {
+  const readEntries = async (): Promise<string[]> => {
+    const lines = (await run(['status', '--since', '1h'])).split('\n')
+    return lines.filter((line) => line.includes(name))
+  }
+  await waitFor(`the timeline names ${name}`, async () =>
+    /filling a disk|using up a machine/.test(`${await readEntries()}`),
+  )
+  assert.not.match((await readEntries()).join('\n'), 'crashed')
 }
 
 test('on a machine without pods, a Unit that fills its logs or the inodes is stopped until there is room', async () => {
@@ -155,7 +193,7 @@ step('a pod that fills its claim is stopped in place and named, and the others k
   for (const user of [product, tenant])
     await waitFor('status names the writer', async () => /uploads.*of disk on m1/s.test(await run(['status'], user)))
   await waitFor('why names the claim', async () =>
-    /kubectl debug/.test(await run(['why', 'deployment/shop/uploads'], tenant)),
+    /volume delete-files pvc\/uploads/.test(await run(['why', 'deployment/shop/uploads'], tenant)),
   )
   assert.equal(await listBystanders(), bystanders)
 })
@@ -167,20 +205,37 @@ step("under pressure, the database's replacement starts on its data, and the wri
   bystanders = await listBystanders()
 })
 
-step('the tenant frees space with the command in the message, and the writer starts again', async () => {
-  const [, command = ''] =
-    /"kubectl (debug .*) -- sh"/.exec(findHold(await waitForPod('uploads', findHold)) ?? '') ?? []
-  await kubectl(...command.split(' ').filter((word) => word !== '-it'), '--', 'sh', '-c', `rm /data/blob*; ${STAY}`)
+step('the tenant frees space with the commands in the message, and the writer starts again', async () => {
+  const { list, remove } = await readAdvice()
+  assert.match(await run(list, tenant), /^20 MiB +1 +\S+ +blob\./m)
+  assert.match(await run(remove('blob*'), tenant), /deleted blob\* \(\d+ files/)
   await waitForPod('uploads', isReady)
-  await kubectl('delete', 'pod', 'cleanup')
+  assert.is((await kubectl('exec', 'deployment/uploads', '--', 'ls', '/data')).trim(), 'ran')
   await waitFor('status no longer names the writer', async () => !/of disk on m1/.test(await run(['status'])))
+  await assertTimelineExplains('uploads')
+  assert.equal(await listBystanders(), bystanders)
+})
+
+step('the commands also work on a disk without a free block', async () => {
+  await restartWriter()
+  const { list, remove } = await readAdvice()
+  const filler = join(dataDir, 'filler')
+  try {
+    await fillDisk(filler)
+    const entries: FileEntry[] = JSON.parse(await run([...list, '-o', 'json'], tenant))
+    assert.is(entries.at(-1)?.path, 'ran')
+    assert.is((await statfs(dataDir)).bavail, 0)
+    await run(remove('blob*'), tenant)
+    assert.not.match(await run(list, tenant), 'blob')
+  } finally {
+    await rm(filler)
+  }
+  await waitForPod('uploads', isReady)
   assert.equal(await listBystanders(), bystanders)
 })
 
 step('the tenant gives up the data of a stopped writer', async () => {
-  await kubectl('exec', 'deployment/uploads', '--', 'rmdir', '/data/ran')
-  await kubectl('delete', 'pod', '-l', 'app=uploads')
-  await waitForPod('uploads', findHold)
+  await restartWriter()
   await kubectl('delete', 'deployment/uploads', 'pvc/uploads')
   await waitForPressure('False')
   assert.equal(await listBystanders(), bystanders)
@@ -194,6 +249,9 @@ for (const [place, directory] of Object.entries({ 'writable layer': '/tmp', empt
     // It writes again only if its files are gone.
     const again = await waitForPod('scratch', (pod) => findHold(pod)?.includes('restarts after 20 s'))
     assert.is(again.metadata.uid, stopped.metadata.uid)
+    const [, advice = ''] = /flotilla (set limits \S+ --ephemeral-storage \w+)/.exec(await run(['status'])) ?? []
+    assert.match(await run(advice.split(' '), tenant), 'scratch configured')
+    await assertTimelineExplains('scratch')
     await kubectl('delete', 'deployment/scratch', '--cascade=foreground')
     await waitForPressure('False')
     assert.equal(await listBystanders(), bystanders)

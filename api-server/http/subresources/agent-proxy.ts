@@ -1,6 +1,6 @@
 /**
  * Proxies to a machine's agent over mTLS: `units/NAME/{log,status-text,exec,action}`,
- * `machines/NAME/{log,exec,images}`, `volumetransfers/NAME/{data,import}`, `persistentvolumeclaims/NAME/export`,
+ * `machines/NAME/{log,exec,images}`, `volumetransfers/NAME/{data,import}`, `persistentvolumeclaims/NAME/{export,files}`,
  * `loadedimages/NAME/archive`, `ingresses/NAME/log` and `pods/NAME/{log,exec,attach,portforward}`.
  * Bytes are copied without parsing, so the sockets provide backpressure and half-close. The exception is a load at
  * `namespaces/NAME/images`, whose archive the server checks.
@@ -23,6 +23,7 @@ import { PULL_PARAMETER } from '../../../lib/agent-api/image-pulls.ts'
 import { IMAGE_EXPORT_PATH } from '../../../lib/agent-api/images.ts'
 import { IMAGES_CONTENT, MOVE_SOURCE_PATH, sourceQuery } from '../../../lib/agent-api/move-source.ts'
 import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery } from '../../../lib/agent-api/tunnel.ts'
+import { FILES_SUBRESOURCE } from '../../../lib/agent-api/volume-files.ts'
 import { EXPORT_SUBRESOURCE } from '../../../lib/agent-api/volume-streams.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
@@ -106,7 +107,7 @@ const STREAMS = new Map<Kind, ReadonlyMap<string, string>>([
   [Namespace, streams({ [IMAGES_SUBRESOURCE]: UPGRADE })],
   [LoadedImage, streams({ [IMAGE_ARCHIVE]: UPGRADE })],
   [VolumeTransfer, streams({ [TRANSFER_STREAM.subresource]: UPGRADE, [IMPORT_SUBRESOURCE]: UPGRADE })],
-  [PersistentVolumeClaim, streams({ [EXPORT_SUBRESOURCE]: UPGRADE })],
+  [PersistentVolumeClaim, streams({ [EXPORT_SUBRESOURCE]: UPGRADE, [FILES_SUBRESOURCE]: UPGRADE })],
 ])
 
 /** A Map, so that a subresource such as `constructor` does not match a prototype property. */
@@ -189,7 +190,8 @@ export function createAgentProxy(
         const { machine, path } = stream
         const outgoing = dial({ machine, path, method: 'GET', headers }, stream.query)
         return upgrade(outgoing, socket, head).catch((error: unknown) => {
-          const message = `the agent on ${machine} is too old to ${target.subresource} files; run "flotilla upgrade"`
+          const verb = target.subresource === FILES_SUBRESOURCE ? query.get('do') : target.subresource
+          const message = `the agent on ${machine} is too old to ${verb} files; run "flotilla upgrade"`
           throw isUnknownPath(error) ? badRequest(message) : error
         })
       }

@@ -6,6 +6,7 @@ import { jsonOutputOption } from '../terminal/options.ts'
 import { addArchiveCommands } from './archive-commands.ts'
 import { addBackupsCommands } from './backups-commands.ts'
 import { addCheckCommand } from './check-command.ts'
+import { addFileCommands } from './file-commands.ts'
 import { addTransferCommands } from './transfer-commands.ts'
 
 function addCommand(volume: Command, name: string, description: string, examples: readonly string[]): Command {
@@ -43,6 +44,7 @@ export function addVolumeCommands(program: Command, io: Io = processIo): void {
     )
   addTransferCommands(volume, io)
   addArchiveCommands(volume, io)
+  addFileCommands(volume, io)
   addCheckCommand(volume, io)
   addScheduleCommand(volume, io)
   addBackupsCommands(program, volume, io)

@@ -22,7 +22,7 @@ function adviseOnFiles(subject: Subject, { type, path, claim }: Target, machineN
   if (type === 'file') return `"${onMachine} rm ${path}"`
   const asAdministrator = `"${onMachine} rm -r ${path}/FILE"`
   if ('unit' in subject || claim === undefined) return asAdministrator
-  const { metadata, spec } = subject.pod
-  const copy = `${metadata.name} -n ${metadata.namespace} -it --copy-to=cleanup -c ${spec.containers[0]?.name}`
-  return `${asAdministrator}, or open a shell on the claim with "kubectl debug ${copy} -- sh"`
+  const target = `pvc/${claim} -n ${subject.pod.metadata.namespace}`
+  const inClaim = `"flotilla volume files ${target}" and "flotilla volume delete-files ${target} FILE"`
+  return `${inClaim}, or as an administrator ${asAdministrator}`
 }

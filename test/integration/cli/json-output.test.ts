@@ -2,7 +2,7 @@
 /** `-o json` of every read command: all of standard output parses, and has the fleet's data. */
 import { randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import * as assert from 'uvu/assert'
 import packageFile from '../../../package.json' with { type: 'json' }
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
@@ -56,6 +56,7 @@ const FLEET_CASES: readonly Case[] = [
   ['journal', 'web --tail 1', { machine: 'm1' }],
   ['top', '', { '0.name': 'm1' }],
   ['volume list', '', { '0.volume': 'pvc/default/data' }],
+  ['volume files', 'pvc/files', { '0.path': 'backup.key', '0.files': 1 }],
   ['version', '', { 'client.version': packageFile.version, 'server.version': packageFile.version }],
   ['version', '--client', { 'client.version': packageFile.version, server: null }],
   ['cat', 'web', { '0.name': 'web.service', '0.content': CONTENT, '0.dropIns': [] }],
@@ -109,6 +110,7 @@ test.before(async () => {
   server = await startFirst(['--backup-dir', tempDir(), '--backup-key-file', keyFile])
   await fleet.startMachine('m1')
   await succeed('apply -f -', MANIFESTS)
+  await succeed(`volume import pvc/files --from ${dirname(keyFile)} --machine m1`)
   await until(() => succeed('get ingressclass flotilla'), { what: 'the IngressClass' })
   // These also use the verbs that the groups do not list first.
   await succeed('token add --uses 3')

@@ -23,7 +23,11 @@ const MEANT: readonly (readonly [part: Part, question: RegExp, why: string])[] =
   ['subjectReviews', /^overseer: get nodes$/, 'permission to read machines also covers nodes'],
   ['ruleReviews', /in team: events\.events\.k8s\.io$/, 'events are the same ones in both groups'],
   ['ruleReviews', /in team: ingresses\/log\.networking\.k8s\.io$/, 'an Ingress has an access log'],
-  ['ruleReviews', /^(?:edit|admin) in team: persistentvolumeclaims\/export$/, 'an editor can export a volume'],
+  [
+    'ruleReviews',
+    /^(?:edit|admin) in team: persistentvolumeclaims\/(?:export|files)$/,
+    "an editor can reach a volume's files",
+  ],
   ['ruleReviews', /^(?:edit|admin) in team: pods\/resize$/, 'an editor can resize a pod, as it can replace one'],
   ['ruleReviews', /^(?:view|edit|admin) in team: namespaces\/images$/, 'a namespace has images of its own'],
   ['ruleReviews', /^admin in team: (?:persistentvolumes|storageclasses\.storage\.k8s\.io)$/, ADMIN_READS_VOLUMES],

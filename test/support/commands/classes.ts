@@ -13,6 +13,7 @@ export const NAMESPACED_READS = [
   'journal',
   'top',
   'volume list',
+  'volume files',
   'image list',
   'acme status',
 ]
@@ -28,9 +29,9 @@ export const FLEET_READS = [
 /** They change or run something, and their objects may have a namespace. */
 export const NAMESPACED_ACTIONS = [
   ...['apply', 'delete', 'undo', 'restart', 'exec', 'expose', 'user create', 'image load', 'image remove'],
-  ...['set application', 'set requests', 'set probe', 'set replicas', 'set spread', 'set budget'],
+  ...['set application', 'set requests', 'set limits', 'set probe', 'set replicas', 'set spread', 'set budget'],
   ...['volume backup', 'volume restore', 'volume revert', 'volume discard', 'volume move'],
-  ...['volume import', 'volume export', 'volume check', 'volume reset', 'volume accept'],
+  ...['volume import', 'volume export', 'volume check', 'volume reset', 'volume accept', 'volume delete-files'],
 ]
 
 /** They change or run something, and their objects have no namespace. */

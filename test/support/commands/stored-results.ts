@@ -203,7 +203,7 @@ export const STORED_RESULTS: readonly StoredResult[] = [...SETUP, ...VOLUMES, ..
 /** Their result is in the store, like that of `apply`, and the fleet derives everything else from it. */
 export const STORE_ONLY_COMMANDS = [
   ...['delete', 'undo', 'restart', 'expose', 'start', 'stop', 'load', 'unload', 'image remove', 'token delete'],
-  ...['set application', 'set requests', 'set probe', 'set replicas', 'set spread', 'set budget'],
+  ...['set application', 'set requests', 'set limits', 'set probe', 'set replicas', 'set spread', 'set budget'],
   ...['set failover', 'set isolation'],
   ...['volume check', 'volume accept', 'volume schedule', 'backups disable', 'notify add', 'notify remove'],
   ...['ingress add-class', 'ingress exclude', 'ingress include', 'network set', 'discovery new'],
@@ -225,5 +225,5 @@ export const PROCESS_COMMANDS = [
 /** They write files, but no test cuts the power after them. */
 export const UNCUT_COMMANDS = [
   ...['os build', 'os install', 'os publish', 'update init', 'update example'],
-  ...['bootstrap', 'install cloud-config', 'cloud-config network', 'machine auto-updates'],
+  ...['bootstrap', 'install cloud-config', 'cloud-config network', 'machine auto-updates', 'volume delete-files'],
 ]
