@@ -2,23 +2,18 @@
  * Reads the machine's free memory and tasks, as often as a fast leak requires, and passes them to the guards and the
  * budget. docs/design/confinement.md has the reasons.
  */
-import type { Logger } from 'pino'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { parseThresholds, resolveThreshold } from '../pods/pressure/thresholds.ts'
 import { createBudgetKeeper } from './budget.ts'
 import { MemoryGuard } from './memory-guard.ts'
-import type { Offenders } from './offenders.ts'
 import { lowMemoryLevel } from './policy.ts'
 import { readMemory, readTasks } from './readings.ts'
 import { TaskGuard } from './task-guard.ts'
-import type { Workloads } from './workloads.ts'
+import type { GuardTools } from './workloads.ts'
 
-export interface GuardOptions {
-  readonly workloads: Workloads
+export interface GuardOptions extends GuardTools {
   readonly evictionHard?: string | undefined
-  readonly offenders: Offenders
-  readonly log: Logger
 }
 
 const FAST_LEAK_BYTES_PER_MS = (2_000 * 2 ** 20) / 1_000

@@ -6,7 +6,6 @@ import { BACKGROUND_SLICE, WORKLOAD_SLICE } from '../../lib/os/slices.ts'
 import { pressureMessage } from '../pods/pressure/policy.ts'
 import { formatAmount } from '../pods/pressure/thresholds.ts'
 import type { Group } from '../stats/cgroups.ts'
-import type { GuardOptions } from './guard.ts'
 import {
   chooseForMemory,
   findMemoryShortage,
@@ -19,7 +18,7 @@ import {
 } from './policy.ts'
 import { readHeldMemory, readMemory, readMemoryLimit, readMemoryStallMs, readOomKillCount } from './readings.ts'
 import { keyOfSubject } from './subjects.ts'
-import { killCgroup, type Measured } from './workloads.ts'
+import { type GuardTools, killCgroup, type Measured } from './workloads.ts'
 
 type MemoryLevel = Omit<MemoryState, 'stallShare'>
 
@@ -47,7 +46,7 @@ const EVICTION_DELAY_MS = 3_000
 const IDLE_SHORTAGE_MS = 500
 
 export class MemoryGuard {
-  readonly #options: GuardOptions
+  readonly #tools: GuardTools
   #stalls: { readonly atMs: number; readonly totalsMs: readonly number[]; readonly share: number } | undefined
   /** When memory became low. */
   #onset: MemorySplit | undefined
@@ -60,8 +59,8 @@ export class MemoryGuard {
   #shortSinceMs: number | undefined
   #waitsUntilMs = 0
 
-  constructor(options: GuardOptions) {
-    this.#options = options
+  constructor(tools: GuardTools) {
+    this.#tools = tools
   }
 
   check(memory: MemoryLevel): void {
@@ -87,16 +86,16 @@ export class MemoryGuard {
   }
 
   #measure(): Measured[] {
-    return this.#options.workloads.measure((group) => this.#readUsedMemory(group))
+    return this.#tools.workloads.measure((group) => this.#readUsedMemory(group))
   }
 
   #readUsedMemory(group: Group): number {
-    const { residentBytes, swapBytes } = readHeldMemory(this.#options.workloads.cgroups, group)
+    const { residentBytes, swapBytes } = readHeldMemory(this.#tools.workloads.cgroups, group)
     return residentBytes + swapBytes
   }
 
   #measureStalls(nowMs: number): number {
-    const { workloads } = this.#options
+    const { workloads } = this.#tools
     const last = this.#stalls
     if (last && nowMs - last.atMs < STALL_WINDOW_MS) return last.share
     const slices = [workloads.findSlice(WORKLOAD_SLICE), workloads.findSlice('system.slice')]
@@ -118,7 +117,7 @@ export class MemoryGuard {
 
   /** Flotilla's own work yields first. It reports its failure itself, and is retried. */
   #killBackgroundWork(): boolean {
-    const { workloads, log } = this.#options
+    const { workloads, log } = this.#tools
     const { cgroups } = workloads
     const background = workloads.findSlice(WORKLOAD_SLICE, BACKGROUND_SLICE)
     const { residentBytes } = readHeldMemory(cgroups, background)
@@ -130,7 +129,7 @@ export class MemoryGuard {
   }
 
   #relieve(shortage: MemoryShortage, memory: MemoryState): void {
-    const { workloads } = this.#options
+    const { workloads } = this.#tools
     const { available, capacity, threshold } = memory
     const consumers = this.#measure().map((each) => ({ ...each, isGrowing: this.#isGrowing(each) }))
     const isHostCause = this.#onset !== undefined && hasHostGrown(this.#onset, splitMemory(memory, consumers))
@@ -165,7 +164,7 @@ export class MemoryGuard {
   }
 
   #reportKill({ subject, largest, used: usedBytes }: Measured): void {
-    const { offenders, log } = this.#options
+    const { offenders, log } = this.#tools
     const used = formatAmount('memory.available', usedBytes)
     this.#suspect = undefined
     log.warn({ object: keyOfSubject(subject), used }, "a workload was using up the machine's memory")
@@ -184,7 +183,7 @@ export class MemoryGuard {
 
   /** A fast leak can reach the budget between two checks. By then its cgroup is gone, so it is measured beforehand. */
   #noteSuspect({ available, capacity }: MemoryLevel, nowMs: number): void {
-    const { cgroups } = this.#options.workloads
+    const { cgroups } = this.#tools.workloads
     const isFalling = this.#lastAvailable - available >= MIN_GROWTH_BYTES
     this.#lastAvailable = available
     if (!isFalling || available >= SUSPECT_LEVEL || nowMs < this.#waitsUntilMs) return

@@ -1,9 +1,8 @@
 /** Kills the workload that is using up the machine's tasks, and names those that have reached their own limit. */
-import type { GuardOptions } from './guard.ts'
 import { areTasksShort, chooseForTasks } from './policy.ts'
 import { readCgroupTasks, type Supply } from './readings.ts'
 import { keyOfSubject } from './subjects.ts'
-import { killCgroup, type Measured } from './workloads.ts'
+import { type GuardTools, killCgroup, type Measured } from './workloads.ts'
 
 /** The time that a killed workload gets to exit, before another is chosen. */
 const RELEASE_MS = 1_000
@@ -12,15 +11,15 @@ const BUSY_SHARE = 0.1
 const AT_LIMIT_SHARE = 0.95
 
 export class TaskGuard {
-  readonly #options: GuardOptions
+  readonly #tools: GuardTools
   #waitsUntilMs = 0
 
-  constructor(options: GuardOptions) {
-    this.#options = options
+  constructor(tools: GuardTools) {
+    this.#tools = tools
   }
 
   check(tasks: Supply): void {
-    const { workloads, offenders, log } = this.#options
+    const { workloads, offenders, log } = this.#tools
     if (!areTasksShort(tasks) || performance.now() < this.#waitsUntilMs) return
     this.#waitsUntilMs = performance.now() + RELEASE_MS
     const chosen = chooseForTasks(this.#measure(), tasks.capacity)
@@ -32,7 +31,7 @@ export class TaskGuard {
   }
 
   reportThrottled({ available, capacity }: Supply): void {
-    const { workloads, offenders } = this.#options
+    const { workloads, offenders } = this.#tools
     if (capacity - available < BUSY_SHARE * capacity) return
     for (const { subject, largest } of this.#measure()) {
       const { container, group } = largest
@@ -43,7 +42,7 @@ export class TaskGuard {
   }
 
   #measure(): Measured[] {
-    const { workloads } = this.#options
+    const { workloads } = this.#tools
     return workloads.measure((group) => readCgroupTasks(workloads.cgroups, group).current)
   }
 }

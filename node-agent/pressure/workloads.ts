@@ -1,5 +1,6 @@
 /** The running pods and Units of the machine, in one form, with their cgroups. */
 import { join } from 'node:path'
+import type { Logger } from 'pino'
 import { ONE } from '../../crds/kind/amounts.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
@@ -14,7 +15,7 @@ import { type Eviction, isCritical } from '../pods/pressure/policy.ts'
 import { type Cgroups, type Group, openCgroups, parseProcCgroup } from '../stats/cgroups.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import type { Slices } from '../units/driver.ts'
-import type { PresentWorkloads } from './offenders.ts'
+import type { Offenders, PresentWorkloads } from './offenders.ts'
 import type { Subject } from './subjects.ts'
 
 /** The pod reconciler provides this while it is connected to Docker. */
@@ -42,6 +43,12 @@ export interface Workload {
 export interface Measured extends Workload {
   readonly used: number
   readonly largest: Member
+}
+
+export interface GuardTools {
+  readonly workloads: Workloads
+  readonly offenders: Offenders
+  readonly log: Logger
 }
 
 interface WorkloadSources {

@@ -30,7 +30,7 @@ const OTHER_REMOVALS: OtherRemovals = {
   'pods/volumes/image-copy.ts': [1, 'a container that never starts'],
   'pods/volumes/image-volumes.ts': [2, 'copies of the files of an image'],
   'pods/volumes/in-memory.ts': [1, 'an emptyDir in memory'],
-  'pods/volumes/index.ts': [1, 'the emptyDir volumes of a deleted pod, as in Kubernetes'],
+  'pods/volumes/index.ts': [2, 'the emptyDir volumes of a pod that is deleted, or has filled the disk with them'],
   'pods/volumes/kept-directories.ts': [1, 'copies of the files of an image'],
   'pods/volumes/pod-directories.ts': [1, 'the emptyDir volumes of a finished pod, as in Kubernetes'],
   'pods/volumes/projected-directory.ts': [3, 'files from ConfigMaps and Secrets'],

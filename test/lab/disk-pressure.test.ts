@@ -176,7 +176,7 @@ test('on a machine without pods, a Unit that fills its logs or the inodes is sto
 test('a Unit that fills a file outside its directories is stopped', async () => {
   const grow = 'exec 3>>blob; size=$((size + 20)); fallocate -l "$size"M blob'
   const script = `mkdir -p /var/stray; ${writeOnce('/var/stray', grow)}`
-  assert.match(await fillWithUnit('stray', '', script, 'rm /var/stray/blob'), 'flotilla exec m1 -- rm /var/stray/blob')
+  assert.match(await fillWithUnit('stray', '', script, 'rm /var/stray/blob'), 'through /var/stray/blob')
 })
 
 step('a pod that fills its claim is stopped in place and named, and the others keep running', async () => {

@@ -12,8 +12,7 @@ import { uidOf } from '../../bound-objects.ts'
 import type { Engine } from '../engine.ts'
 import { isRunning, latestRuns, type ObservedPod } from '../observed-pod.ts'
 import type { PodVolume } from '../plan.ts'
-import { volumesDirectory } from '../volumes/pod-directories.ts'
-import { listEmptyDirs } from '../volumes/types/empty-dir.ts'
+import { listEmptyDirs, volumesDirectory } from '../volumes/pod-directories.ts'
 
 /** Bytes by name. */
 export interface DiskUsage {

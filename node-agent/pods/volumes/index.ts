@@ -16,9 +16,8 @@ import type { FileSources } from './files.ts'
 import { cleanUpFills } from './fill-from-image.ts'
 import { type ImageVolumesRequest, mountImageVolumes } from './image-volumes.ts'
 import { type MountsRequest, prepareMounts, type VolumeMount } from './mounts.ts'
-import { podDirectory, repairPodDirectory } from './pod-directories.ts'
+import { listEmptyDirs, podDirectory, repairPodDirectory } from './pod-directories.ts'
 import { unstageSubPaths } from './sub-path.ts'
-import { listEmptyDirs } from './types/empty-dir.ts'
 import { findVolumeType, VOLUME_TYPES } from './types/index.ts'
 
 export interface Volumes {

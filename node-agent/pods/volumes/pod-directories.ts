@@ -3,6 +3,8 @@
 import type { Dirent } from 'node:fs'
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { uidOf } from '../../bound-objects.ts'
 import { runtimeDirectory } from './runtime-directory.ts'
 
 export const podDirectory = (dataDir: string, uid: string) => join(dataDir, 'agent', 'pods', uid)
@@ -30,4 +32,9 @@ async function listOrRemove(directory: string): Promise<Dirent[]> {
     if ((error as NodeJS.ErrnoException).code === 'ENOTDIR') await rm(directory, { force: true })
     return []
   }
+}
+
+export function listEmptyDirs(dataDir: string, pod: Readonly<Pod>): string[] {
+  const onDisk = (pod.spec.volumes ?? []).filter(({ emptyDir }) => emptyDir && !emptyDir.medium)
+  return onDisk.map(({ name }) => join(volumesDirectory(dataDir, uidOf(pod)), name))
 }

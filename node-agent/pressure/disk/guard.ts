@@ -3,7 +3,6 @@
  * again when there is room, or, if it has filled its ephemeral storage, without that storage after a backoff.
  */
 import { dirname } from 'node:path'
-import type { Logger } from 'pino'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
@@ -18,9 +17,9 @@ import { uidOf } from '../../bound-objects.ts'
 import { keyOfLevel } from '../../pods/pressure/levels.ts'
 import { MONITOR_INTERVAL_MS, type PressureMonitor } from '../../pods/pressure/monitor.ts'
 import { isCritical, pressureMessage } from '../../pods/pressure/policy.ts'
-import type { Entry, Offenders, Offense } from '../offenders.ts'
+import type { Entry, Offense } from '../offenders.ts'
 import { keyOfSubject, type Subject, templateOf } from '../subjects.ts'
-import type { Workloads } from '../workloads.ts'
+import type { GuardTools } from '../workloads.ts'
 import { Gauge } from './gauge.ts'
 import type { DiskWriters, FilledLocation, PodHold } from './holds.ts'
 import {
@@ -36,14 +35,11 @@ import { describeHold, formatDiskAmount } from './messages.ts'
 import { type Loss, recoveryLevel } from './policy.ts'
 import { chooseWriter, findJournalWriter, type Suspect, type Writer } from './writers.ts'
 
-export interface DiskGuardOptions {
+export interface DiskGuardOptions extends GuardTools {
   readonly machineName: string
   readonly dataDir: string
   readonly pressure: PressureMonitor
-  readonly workloads: Workloads
   readonly listCopies: () => readonly Copy[]
-  readonly offenders: Offenders
-  readonly log: Logger
 }
 
 /** The checks are as frequent as a writer of this speed requires. */

@@ -19,7 +19,8 @@ export function describeHold(subject: Subject, location: Target, level: Level, m
 function adviseOnFiles(subject: Subject, { type, path, claim }: Target, machineName: string): string {
   const onMachine = `flotilla exec ${machineName} --`
   if (type === 'journal') return `"${onMachine} journalctl --rotate --vacuum-size=100M"`
-  if (type === 'file') return `"${onMachine} rm ${path}"`
+  // A single file may be a database, so no command that deletes it is offered for copying.
+  if (type === 'file') return `"${onMachine} rm FILE" for files that you do not need`
   const asAdministrator = `"${onMachine} rm -r ${path}/FILE"`
   if ('unit' in subject || claim === undefined) return asAdministrator
   const target = `pvc/${claim} -n ${subject.pod.metadata.namespace}`

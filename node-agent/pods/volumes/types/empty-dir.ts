@@ -1,7 +1,6 @@
 /** An emptyDir on disk. It is removed with the pod's directory. */
 import { chmod, chown, mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { uidOf } from '../../../bound-objects.ts'
 import { statIfExists } from '../host-path.ts'
 import { volumesDirectory } from '../pod-directories.ts'
@@ -20,9 +19,4 @@ export const emptyDirVolume: VolumeType = {
     await chmod(directory, group === undefined ? 0o777 : 0o2777)
     return root
   },
-}
-
-export function listEmptyDirs(dataDir: string, pod: Readonly<Pod>): string[] {
-  const onDisk = (pod.spec.volumes ?? []).filter(({ emptyDir }) => emptyDir && !emptyDir.medium)
-  return onDisk.map(({ name }) => join(volumesDirectory(dataDir, uidOf(pod)), name))
 }
