@@ -7,7 +7,6 @@ import { assessDeparture, type Departure } from '../../api-server/managed-etcd/d
 import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { CONFIG_DIR, DATA_DIR, SERVERS_COPY } from '../../lib/os/installation.ts'
 import { SERVER_RECORD_DIR, SERVER_RUN_DIR } from '../../lib/os/server-service.ts'
-import { WORKLOAD_SLICE } from '../../lib/os/slices.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { removeCompatUnits } from '../../node-agent/compat-units/generator.ts'
 import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
@@ -16,7 +15,7 @@ import { LABEL } from '../../node-agent/pods/engine.ts'
 import { ORDER_UNIT } from '../../node-agent/pods/shutdown.ts'
 import { removeAllPods } from '../../node-agent/pods/teardown.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
-import { removeSliceFiles } from '../../node-agent/units/systemd/slices.ts'
+import { removeSlices } from '../../node-agent/units/systemd/slices.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 import { createLog } from '../daemons/daemon.ts'
 import { removeBackupDropIn } from './backups.ts'
@@ -50,12 +49,6 @@ export async function uninstall(context: CommandContext, isForced: boolean): Pro
   await syncSystemDirectories()
   await print(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
   return hasRemovedPods ? 0 : 1
-}
-
-async function removeSlices(): Promise<void> {
-  await systemctl('stop', WORKLOAD_SLICE).catch(() => undefined) // a host without an agent has none
-  await removeSliceFiles()
-  await systemctl('daemon-reload')
 }
 
 /** Skips a server that is already uninstalled, so that apt proceeds after `--force`. */

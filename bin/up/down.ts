@@ -6,6 +6,7 @@ import { createLog } from '../daemons/daemon.ts'
 import { removeLeftovers } from '../lab/index.ts'
 import { killOrphanedControllers } from './controllers.ts'
 import { createProgress } from './progress.ts'
+import { removeUnusedSlices } from './slices.ts'
 
 export async function down(dataDir: string): Promise<void> {
   const progress = createProgress()
@@ -28,5 +29,6 @@ async function removeHereUnits(dataDir: string): Promise<string[]> {
   const { driver } = await openUnitDriver({ kind: 'auto', dataDir, log: createLog('error', 'down') })
   const names = [...(await driver.installed()).keys()]
   await driver.close({ stopUnits: true })
+  await removeUnusedSlices(driver)
   return names
 }

@@ -10,6 +10,7 @@ import { runAgent } from '../../node-agent/main.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
 import { machineNameOfHost } from '../daemons/machine-name.ts'
 import { machineIdentity } from './machines.ts'
+import { removeUnusedSlices } from './slices.ts'
 
 interface HostMachine {
   readonly name: string
@@ -70,6 +71,7 @@ export async function startHostMachine({
       await running
       await driver.close({ stopUnits: true })
       await client.close()
+      await removeUnusedSlices(driver)
     },
   }
 }

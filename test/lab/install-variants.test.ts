@@ -30,6 +30,20 @@ test('a package installs the command and its licenses, and starts no service', a
   assert.is(await on('first', 'systemctl list-units --plain --no-legend "flotilla*"'), '')
 })
 
+test('"up --here" removes its slices when it stops', async () => {
+  const listSlices = () =>
+    on(
+      'other',
+      'systemctl list-units --plain --no-legend "flotilla*.slice"; find /run/systemd -name "flotilla*.slice*"',
+    )
+  await on('other', 'tar -xzf /opt/packages/*.tar.gz -C /srv')
+  await on('other', 'systemd-run --unit=up /srv/flotilla/flotilla up --here --machines 0 --data-dir /srv/up')
+  const hasBudget = async () => (await listSlices()).includes('system.control')
+  await until(hasBudget, { what: 'the slices', timeoutMs: 60_000 })
+  await on('other', 'systemctl stop up')
+  assert.is(await listSlices(), '')
+})
+
 test('installation errors name the next step', async () => {
   assert.match(await refused('first', 'flotilla install agent'), /has not joined a fleet: run "flotilla token create"/)
   const asNobody = 'setpriv --reuid=65534 --clear-groups env -C / flotilla install server'

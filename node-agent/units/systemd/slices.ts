@@ -2,6 +2,7 @@
 import { mkdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Variant } from 'dbus-next'
+import { run, runOrThrow } from '../../../lib/os/command.ts'
 import { BACKGROUND_SLICE, POD_SLICE, UNIT_SLICE, WORKLOAD_SLICE } from '../../../lib/os/slices.ts'
 import type { Slices } from '../driver.ts'
 import type { SystemdBus } from './bus.ts'
@@ -10,6 +11,7 @@ import { listLoaded, RUNTIME_UNIT_DIR, reload, writeIfChanged } from './files.ts
 /** By default, a shutdown stops a slice at once, and so kills the containers before the agent has stopped them in order. */
 const OUTLASTS_SHUTDOWN = 'DefaultDependencies=no'
 const RUNTIME = true
+const REMOVAL_TIMEOUT_MS = 120_000
 
 /** The default weight is 100. It matters only while processes compete. */
 function renderSlice(description: string, weight: number): string {
@@ -29,11 +31,14 @@ const POD_DROP_IN = `${POD_SLICE.replace('.slice', '-.slice')}.d/flotilla.conf`
 /** Where systemd stores the budget. */
 const BUDGET_DIRECTORY = `/run/systemd/system.control/${WORKLOAD_SLICE}.d`
 
-/** systemd forgets the slices once they are stopped. */
-export async function removeSliceFiles(): Promise<void> {
+/** Kills the processes in them. */
+export async function removeSlices(): Promise<void> {
+  const options = { env: process.env, timeoutMs: REMOVAL_TIMEOUT_MS }
+  await run('systemctl', ['stop', WORKLOAD_SLICE], options).catch(() => undefined) // a host without an agent has none
   for (const name of Object.keys(SLICES)) await rm(join(RUNTIME_UNIT_DIR, name), { force: true })
   for (const directory of [join(RUNTIME_UNIT_DIR, dirname(POD_DROP_IN)), BUDGET_DIRECTORY])
     await rm(directory, { recursive: true, force: true })
+  await runOrThrow('systemctl', ['daemon-reload'], options)
 }
 
 export async function openSlices(bus: SystemdBus): Promise<Slices> {
