@@ -14,7 +14,7 @@ const POLL_MS = 250
 const STAT = { state: 0, threads: 17, startTime: 19 } as const
 
 /** In clock ticks since the boot; undefined if the process has exited. Reading `cmdline` could block on a hung disk. */
-function readStartTime(pid: number): number | undefined {
+export function readStartTime(pid: number): number | undefined {
   const stat = readTextOrEmpty(`/proc/${pid}/stat`)
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   const isZombie = fields[STAT.state] === 'Z' && Number(fields[STAT.threads]) <= 1

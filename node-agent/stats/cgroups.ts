@@ -66,6 +66,16 @@ export function parseProcCgroup(text: string): Group {
   return (tree) => paths.get(tree)
 }
 
+/** The container's process may have moved to a nested cgroup. */
+export function findContainerGroup(procCgroup: string, id: string): Group {
+  const group = parseProcCgroup(procCgroup)
+  return (tree) => {
+    const names = group(tree)?.split('/') ?? []
+    const depth = names.findIndex((name) => name.includes(id))
+    return depth < 0 ? undefined : names.slice(0, depth + 1).join('/')
+  }
+}
+
 /** Only slices contain units; deeper cgroups belong to their unit. */
 function collectUnits(tree: string, path: string, found: Map<string, Group>): void {
   for (const name of listDirectories(join(tree, path))) {
