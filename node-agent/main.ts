@@ -23,6 +23,7 @@ import { lostMachinesRunnable } from './lost-machines/index.ts'
 import { isWorkloadProcess } from './lost-machines/workloads.ts'
 import type { Renewal } from './machine/certificate.ts'
 import { crashDetector } from './machine/crashes.ts'
+import { diskQueueRunnables } from './machine/disk-queues.ts'
 import { diskMonitor } from './machine/disks/monitor.ts'
 import type { DiskUsers } from './machine/disks/targets.ts'
 import { readFacts } from './machine/facts.ts'
@@ -135,6 +136,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     guardRunnable({ ...options, workloads, offenders }),
     diskWriters,
     backupsRunnable({ ...options, copies }),
+    ...diskQueueRunnables(options),
     ...(await openCompatUnits(options, network)),
     events,
     beat,

@@ -10,6 +10,7 @@ import { SERVER_RECORD_DIR, SERVER_RUN_DIR } from '../../lib/os/server-service.t
 import { errorMessage } from '../../lib/util/errors.ts'
 import { removeCompatUnits } from '../../node-agent/compat-units/generator.ts'
 import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
+import { restoreDiskQueues } from '../../node-agent/machine/disk-queues.ts'
 import { leaveNetwork } from '../../node-agent/network/teardown.ts'
 import { LABEL } from '../../node-agent/pods/engine.ts'
 import { ORDER_UNIT } from '../../node-agent/pods/shutdown.ts'
@@ -45,6 +46,9 @@ export async function uninstall(context: CommandContext, isForced: boolean): Pro
   await stopUnits(context)
   // Stopping the slice would kill the pods that could not be removed.
   if (hasRemovedPods) await removeSlices()
+  await restoreDiskQueues().catch((error) =>
+    note(`warning: the disks keep their I/O settings until the next boot: ${errorMessage(error)}`),
+  )
   if (await leaveNetwork(DATA_DIR, print)) await print('fleet network: removed')
   await syncSystemDirectories()
   await print(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
