@@ -12,8 +12,9 @@ import { tryKill } from '../../lib/os/signals.ts'
 import { uidOf } from '../bound-objects.ts'
 import { emptyObservedPod, isRunning, type ObservedPod } from '../pods/observed-pod.ts'
 import { type Eviction, isCritical } from '../pods/pressure/policy.ts'
-import { type Cgroups, type Group, openCgroups, parseProcCgroup } from '../stats/cgroups.ts'
+import { type Cgroups, findContainerGroup, type Group, openCgroups } from '../stats/cgroups.ts'
 import { unitNameOf } from '../units/bound-units.ts'
+import { findUnitContainers, inheritOomScore } from '../units/docker-run.ts'
 import type { Slices } from '../units/driver.ts'
 import type { Offenders, PresentWorkloads } from './offenders.ts'
 import type { Subject } from './subjects.ts'
@@ -81,7 +82,7 @@ export class Workloads {
     const { units = [] } = this.listPresent()
     const pods = listPodWorkloads(this.#sources.pods())
     if (this.slices === undefined || units.length === 0) return pods
-    return [...pods, ...listUnitWorkloads(units, this.cgroups.units(this.slices.root))]
+    return [...pods, ...listUnitWorkloads(units, this.cgroups, this.slices.root)]
   }
 
   measure(readUsage: (group: Group) => number): Measured[] {
@@ -122,22 +123,16 @@ function listPodWorkloads(pods: PodControl | undefined): Workload[] {
   })
 }
 
-/** The container's process may have moved to a nested cgroup. */
-function findContainerGroup(procCgroup: string, id: string): Group {
-  const group = parseProcCgroup(procCgroup)
-  return (tree) => {
-    const names = group(tree)?.split('/') ?? []
-    const depth = names.findIndex((name) => name.includes(id))
-    return depth < 0 ? undefined : names.slice(0, depth + 1).join('/')
-  }
-}
-
-/** `groups` are by unit name. */
-function listUnitWorkloads(units: readonly Readonly<Unit>[], groups: ReadonlyMap<string, Group>): Workload[] {
+function listUnitWorkloads(units: readonly Readonly<Unit>[], cgroups: Cgroups, root: string): Workload[] {
+  const groups = cgroups.units(root)
   return units.flatMap((unit) => {
     const group = groups.get(unitNameOf(unit))
+    if (group === undefined) return []
+    const containers = findUnitContainers(cgroups.listProcesses(group))
+    // Workloads are listed whenever memory runs short, which is when the kernel needs the score.
+    for (const container of containers) inheritOomScore(container, cgroups)
     const requested = quantityNumber(unit.spec.resources?.requests?.memory ?? 0)
-    return group ? { subject: { unit }, members: [{ group }], requested, priority: 0, isEvictable: false } : []
+    return { subject: { unit }, members: [{ group }, ...containers], requested, priority: 0, isEvictable: false }
   })
 }
 

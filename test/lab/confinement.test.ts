@@ -94,6 +94,18 @@ for (const [speed, script] of Object.entries({ slow: SLOW_LEAK, fast: FAST_LEAK 
     await fleet.clear()
   })
 
+  test(`a container with a ${speed} leak counts as the Unit that runs it`, async () => {
+    const name = `docker-${speed}.service`
+    await fleet.on('m1', `cat >/run/leak.sh <<'END'\n${script}\nEND`)
+    await createUnit(name, `docker run --rm --name ${speed} -v /run/leak.sh:/leak.sh ${IMAGE} sh /leak.sh`)
+    const message = await untilNamed(name, 'MemoryExhausted')
+    assert.match(message, new RegExp(`its container ${speed} used \\d{3}Mi of memory on m1, and was killed`))
+    const hasBackedOff = async () => (await read(`unit/${name}`, '{.status.conditions}')).includes('it restarts after')
+    await until(hasBackedOff, { what: 'the backoff', ...SLOW })
+    await assertBystanderRuns()
+    await fleet.clear()
+  })
+
   test(`a pod with a ${speed} leak is named, and restarts in place`, async () => {
     await createPod(speed, script)
     assert.match(await untilNamed(speed, 'MemoryExhausted'), /its container main used \d{3}Mi of memory/)
