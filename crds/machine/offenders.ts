@@ -3,7 +3,7 @@ import * as z from 'zod'
 
 export const Offender = z.strictObject({
   workload: z.string().describe('The workload, as NAMESPACE/KIND/NAME. The namespace of a Unit is empty.'),
-  container: z.string().optional().describe("The pod's container that used the most."),
+  container: z.string().optional().describe('The container that used the most.'),
   resource: z.enum(['memory', 'tasks', 'disk', 'inodes']).describe('What it was using up.'),
   used: z.string().describe('How much it used, as a quantity.'),
   action: z

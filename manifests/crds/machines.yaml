@@ -498,7 +498,7 @@ spec:
                         type: string
                         description: The workload, as NAMESPACE/KIND/NAME. The namespace of a Unit is empty.
                       container:
-                        description: The pod's container that used the most.
+                        description: The container that used the most.
                         type: string
                       resource:
                         type: string

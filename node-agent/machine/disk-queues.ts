@@ -40,7 +40,8 @@ interface DiskQueueOptions {
 /** A machine that is a container sees the disks of its host, and must not change them. */
 export function diskQueueRunnables({ driver, isTemporary, log }: DiskQueueOptions): Runnable[] {
   const managesHardware = existsSync('/run/udev/control') && !existsSync('/run/systemd/container')
-  if (driver.kind !== 'system' || isTemporary || !managesHardware) return []
+  const hasIoWeights = existsSync('/sys/fs/cgroup/cgroup.controllers')
+  if (driver.kind !== 'system' || isTemporary || !managesHardware || !hasIoWeights) return []
   const start = async (signal: AbortSignal): Promise<void> => {
     do await configureDisks(log, signal).catch((err) => log.warn({ err }, 'failed to configure the queues of disks'))
     while (await sleep(systemClock, CHECK_INTERVAL_MS, signal))

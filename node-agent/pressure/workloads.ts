@@ -6,7 +6,6 @@ import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { podAmounts } from '../../crds/kubernetes/pod/requests.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { isEssentialHostUnit } from '../../crds/unit/unit-name.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { tryKill } from '../../lib/os/signals.ts'
 import { uidOf } from '../bound-objects.ts'
@@ -14,6 +13,7 @@ import { emptyObservedPod, isRunning, type ObservedPod } from '../pods/observed-
 import { type Eviction, isCritical } from '../pods/pressure/policy.ts'
 import { type Cgroups, findContainerGroup, type Group, openCgroups } from '../stats/cgroups.ts'
 import { unitNameOf } from '../units/bound-units.ts'
+import { isWorkload } from '../units/confinement.ts'
 import { findUnitContainers, inheritOomScore } from '../units/docker-run.ts'
 import type { Slices } from '../units/driver.ts'
 import type { Offenders, PresentWorkloads } from './offenders.ts'
@@ -71,11 +71,10 @@ export class Workloads {
     this.#sources = sources
   }
 
-  /** Running or not. A Unit that configures a service of the host, such as Docker, is not a workload. */
+  /** Running or not. */
   listPresent(): PresentWorkloads {
     const units = this.slices ? this.#sources.units() : []
-    const workloadUnits = units?.filter((unit) => !isEssentialHostUnit(unitNameOf(unit)))
-    return { pods: this.#sources.pods()?.list(), units: workloadUnits }
+    return { pods: this.#sources.pods()?.list(), units: units?.filter(isWorkload) }
   }
 
   listRunning(): Workload[] {

@@ -1,4 +1,5 @@
-/** The drop-in that puts a Unit into the workloads' budget, and on the pods' scale for the kernel's OOM killer. Pure. */
+/** The drop-in that puts a Unit into the workloads' budget, and on the pods' scale for the kernel's OOM killer. */
+import { existsSync } from 'node:fs'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isEssentialHostUnit } from '../../crds/unit/unit-name.ts'
@@ -12,15 +13,38 @@ import { splitUnitName } from './unit-name.ts'
 /** It sorts first, so that the Unit's and the host's drop-ins override it. */
 const CONFINEMENT_DROP_IN = '00-flotilla-confinement.conf'
 
+/** An operator needs SSH most when the machine is overloaded. */
+const SSH_SERVERS = /^sshd?(?:@.*)?\.service$/
+const UNIT_DIRECTORIES = ['/etc/systemd/system', '/etc/systemd/system.control', '/run/systemd/system']
+
+/** False for a Unit that runs a service of the host, such as Docker. */
+export function isWorkload(unit: Readonly<Unit>): boolean {
+  const unitName = unitNameOf(unit)
+  return !isEssentialHostUnit(unitName) && !SSH_SERVERS.test(unitName)
+}
+
+/** systemd puts the instances of a template into a slice of their own, on which the user may have set limits. */
+function hasConfiguredSlice(unitName: string, directories: readonly string[]): boolean {
+  const [template = '', instance] = unitName.split('@')
+  if (instance === undefined) return false
+  const slice = `system-${template.replaceAll('-', '\\x2d')}.slice`
+  return directories.some((directory) => existsSync(`${directory}/${slice}`) || existsSync(`${directory}/${slice}.d`))
+}
+
 /** A setting of the unit file stays as written. A running service is confined from its next start. */
-export function confinementDropIns(unit: Readonly<Unit>, capacityBytes: number): DropIn[] {
+export function confinementDropIns(
+  unit: Readonly<Unit>,
+  capacityBytes: number,
+  directories: readonly string[] = UNIT_DIRECTORIES,
+): DropIn[] {
   const { content, dropIns = [], resources } = unit.spec
   const unitName = unitNameOf(unit)
-  const isWorkload = splitUnitName(unitName).type === 'service' && !isEssentialHostUnit(unitName)
-  if (!isWorkload || dropIns.some(({ name }) => name === CONFINEMENT_DROP_IN)) return []
+  const isConfined = splitUnitName(unitName).type === 'service' && isWorkload(unit)
+  if (!isConfined || dropIns.some(({ name }) => name === CONFINEMENT_DROP_IN)) return []
   const requestedBytes = quantityNumber(resources?.requests?.memory ?? 0)
   const defaults = { Slice: UNIT_SLICE, OOMScoreAdjust: oomScoreAdjByRequest(requestedBytes, capacityBytes) }
   const written = new Set(parseUnitFile(content).entries.map(({ key }) => key))
+  if (hasConfiguredSlice(unitName, directories)) written.add('Slice')
   const lines = Object.entries(defaults).flatMap(([key, value]) => (written.has(key) ? [] : `${key}=${value}\n`))
   return lines.length === 0 ? [] : [{ name: CONFINEMENT_DROP_IN, content: `[Service]\n${lines.join('')}` }]
 }

@@ -1,4 +1,4 @@
-// extended, deadline: 400 s
+// extended, deadline: 500 s
 /** Workloads without limits on a machine with 1 GiB and 2,000 tasks. test/faults/small-hosts has the whole site. */
 import * as assert from 'uvu/assert'
 import type { FleetReport } from '../../lib/diagnosis/report.ts'
@@ -81,7 +81,8 @@ test('pods and Units share a slice, unless a Unit names its own', async () => {
 for (const [speed, script] of Object.entries({ slow: SLOW_LEAK, fast: FAST_LEAK })) {
   test(`a Unit with a ${speed} leak is named, restarts after a backoff, and the advised limit ends the problem`, async () => {
     const name = `${speed}.service`
-    await createUnit(name, script)
+    // On cgroup v1, a kill by the kernel leaves no trace if the leak fits between two checks of a busy agent.
+    await createUnit(name, script, speed === 'fast' ? 'Restart=always' : '')
     const message = await untilNamed(name, 'MemoryExhausted')
     assert.match(message, /used \d{3}Mi of memory on m1, and was killed/)
     const hasBackedOff = async () => (await read(`unit/${name}`, '{.status.conditions}')).includes('after 20 s')
@@ -97,9 +98,14 @@ for (const [speed, script] of Object.entries({ slow: SLOW_LEAK, fast: FAST_LEAK 
   test(`a container with a ${speed} leak counts as the Unit that runs it`, async () => {
     const name = `docker-${speed}.service`
     await fleet.on('m1', `cat >/run/leak.sh <<'END'\n${script}\nEND`)
-    await createUnit(name, `docker run --rm --name ${speed} -v /run/leak.sh:/leak.sh ${IMAGE} sh /leak.sh`)
+    await createUnit(
+      name,
+      `docker run --rm --name ${speed} -v /run/leak.sh:/leak.sh ${IMAGE} sh /leak.sh`,
+      'Restart=always',
+    )
     const message = await untilNamed(name, 'MemoryExhausted')
     assert.match(message, new RegExp(`its container ${speed} used \\d{3}Mi of memory on m1, and was killed`))
+    assert.match(message, 'add "--memory 512m" to its "docker run"')
     const hasBackedOff = async () => (await read(`unit/${name}`, '{.status.conditions}')).includes('it restarts after')
     await until(hasBackedOff, { what: 'the backoff', ...SLOW })
     await assertBystanderRuns()

@@ -89,6 +89,8 @@ function adviseOnMemory(subject: PartialObject, { container: name }: Offender): 
   // A limit below the request is invalid.
   const requestedMi = Math.ceil(quantityNumber(resources?.requests?.memory ?? 0) / MEBIBYTE)
   const limitMi = Math.max(SUGGESTED_MEMORY_MI, requestedMi)
+  // A Unit's limits do not apply to the containers that it starts.
+  if (kind === 'Unit' && name !== undefined) return `to set a limit, add "--memory ${limitMi}m" to its "docker run"`
   if (isLimitable(subject)) {
     const selection = container ? `-c ${container.name} ` : ''
     return `to set a limit, run: ${formatLimit(subject, `${selection}--memory ${limitMi}Mi`)}`

@@ -1,4 +1,5 @@
 /** Creates and removes the slices of lib/os/slices.ts in the system instance of systemd, and sets their budget. */
+import { existsSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Variant } from 'dbus-next'
@@ -15,7 +16,9 @@ const REMOVAL_TIMEOUT_MS = 120_000
 
 /** The default weight is 100. It matters only while processes compete. */
 function renderSlice(description: string, weight: number): string {
-  const settings = [`CPUWeight=${weight}`, `IOWeight=${weight}`, 'MemoryAccounting=yes', 'TasksAccounting=yes']
+  // On cgroup v1, systemd would take over the blkio tree, and delete Docker's cgroups in it when the slices are removed.
+  const io = existsSync('/sys/fs/cgroup/cgroup.controllers') ? [`IOWeight=${weight}`] : []
+  const settings = [`CPUWeight=${weight}`, ...io, 'MemoryAccounting=yes', 'TasksAccounting=yes']
   return ['[Unit]', `Description=${description}`, OUTLASTS_SHUTDOWN, '', '[Slice]', ...settings, ''].join('\n')
 }
 

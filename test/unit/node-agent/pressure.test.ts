@@ -97,7 +97,18 @@ test("a Unit's own settings stay, and the host's services are not confined", () 
   const resources = { requests: { memory: '512Mi' } }
   assert.is(render('a.service', { resources }), '[Service]\nSlice=flotilla-units.slice\nOOMScoreAdjust=750\n')
   assert.is(render('a.service', { content: '[Service]\nSlice=own.slice\n' }), '[Service]\nOOMScoreAdjust=999\n')
-  assert.equal([render('docker.service'), render('a.timer')], [undefined, undefined])
+  assert.equal(
+    ['docker.service', 'ssh.service', 'a.timer'].flatMap((name) => render(name) ?? []),
+    [],
+  )
+})
+
+test("a template's instances stay in their slice if the user has configured it", () => {
+  const directory = tempDir()
+  mkdirSync(join(directory, 'system-my\\x2dweb.slice.d'))
+  const render = (name: string) => confinementDropIns(unitOf(name, {}), 2_048 * MIB, [directory])[0]?.content ?? ''
+  assert.not.match(render('my-web@1.service'), 'Slice=')
+  assert.match(render('other@1.service'), 'Slice=')
 })
 
 test('a pod-level request protects a pod like that of a container', () => {
