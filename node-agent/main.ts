@@ -136,7 +136,6 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     guardRunnable({ ...options, workloads, offenders }),
     diskWriters,
     backupsRunnable({ ...options, copies }),
-    ...diskQueueRunnables(options),
     ...(await openCompatUnits(options, network)),
     events,
     beat,
@@ -250,6 +249,7 @@ function createAuxiliaryRunnables(options: AgentOptions, manager: SubsystemState
   const machine = { client, address: () => manager.hostAddress, pods: () => manager.pods, log }
   return [
     crashDetector({ dataDir, log, onState: reportTo(manager, 'crashesMs', register) }),
+    ...diskQueueRunnables(options),
     ...(servers ? [servers.follow(client)] : []),
     ...(renewal ? [renewal] : []),
     ...(options.driver.kind === 'system' ? [localServerRunnable(reportTo(manager, 'serverOutage', register))] : []),

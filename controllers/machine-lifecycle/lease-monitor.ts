@@ -4,7 +4,7 @@
  *
  * A machine is considered lost only while others renew. If no machine has renewed for a while, the control plane (or
  * this observer) was partitioned or frozen. When the first machine then renews, all get a full lease, because none had
- * a chance to renew. If several machines have just renewed late, the fleet is busy, and all may be silent for longer.
+ * a chance to renew. A machine may be silent for longer if the fleet was already busy, so that several others renewed late.
  */
 import type { LeaseVerdict } from './plan.ts'
 
@@ -43,6 +43,8 @@ interface LeaseRecord {
 }
 
 interface LateRenewal {
+  /** The first of the late renewals that have followed each other within `BUSY_PERIOD_MS`. */
+  readonly sinceMs: number
   readonly atMs: number
   readonly silenceMs: number
 }
@@ -52,7 +54,7 @@ interface LateRenewal {
  * goes stale after the last has been silent for three quarters of a lease.
  */
 const SILENT_SHARE = 0.55
-/** Fewer late machines are a fault of their own, or the agents of one failed server in a small fleet. */
+/** Fewer late machines are a fault of their own. */
 const BUSY_MACHINES = 3
 const BUSY_PERIOD_MS = 60_000
 /** A busy fleet allows this multiple of the silence that its late machines have shown. */
@@ -99,10 +101,10 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
     },
     forget: (machine) => void machines.delete(machine),
     verdict: (nowMs) => {
-      const busySilenceMs = findBusySilenceMs(machines.values(), nowMs)
       const isStale = ({ expiryStartMs, durationMs, allowedSilenceMs = 0 }: LeaseRecord): boolean => {
-        const whileBusyMs = Math.min(busySilenceMs, MAX_BUSY_LEASES * durationMs)
-        return nowMs - expiryStartMs >= Math.max(durationMs, allowedSilenceMs, whileBusyMs)
+        const silenceMs = nowMs - expiryStartMs
+        if (silenceMs < Math.max(durationMs, allowedSilenceMs)) return false
+        return silenceMs >= Math.min(findBusySilenceMs(machines.values(), expiryStartMs), MAX_BUSY_LEASES * durationMs)
       }
       return {
         expired: new Set([...machines].filter(([, leaseState]) => isStale(leaseState)).map(([name]) => name)),
@@ -124,14 +126,19 @@ function noteLateRenewal(
 ): LateRenewal | undefined {
   const silenceMs = nowMs - expiryStartMs
   const isLate = silenceMs > SILENT_SHARE * durationMs && silenceMs < MAX_BUSY_LEASES * durationMs
-  return isLate ? { atMs: nowMs, silenceMs } : lateRenewal
+  if (!isLate) return lateRenewal
+  const isRepeated = lateRenewal !== undefined && nowMs - lateRenewal.atMs < BUSY_PERIOD_MS
+  return { sinceMs: isRepeated ? lateRenewal.sinceMs : nowMs, atMs: nowMs, silenceMs }
 }
 
-/** Zero unless the fleet is busy. */
-function findBusySilenceMs(records: Iterable<LeaseRecord>, nowMs: number): number {
+/**
+ * The allowance for a silence that began at `startMs`. It is zero unless the fleet was busy by then, because the agents
+ * of a failed server are late too, and must not delay the failover of that server's workloads.
+ */
+function findBusySilenceMs(records: Iterable<LeaseRecord>, startMs: number): number {
   const late = [...records].flatMap(({ lateRenewal }) => lateRenewal ?? [])
-  const silencesMs = late.filter(({ atMs }) => nowMs - atMs < BUSY_PERIOD_MS).map(({ silenceMs }) => silenceMs)
-  const longestFirst = silencesMs.sort((a, b) => b - a)
+  const earlier = late.filter(({ sinceMs, atMs }) => sinceMs <= startMs && startMs - atMs < BUSY_PERIOD_MS)
+  const longestFirst = earlier.map(({ silenceMs }) => silenceMs).sort((a, b) => b - a)
   return BUSY_SILENCE_FACTOR * (longestFirst[BUSY_MACHINES - 1] ?? 0)
 }
 

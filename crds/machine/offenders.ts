@@ -14,3 +14,8 @@ export const Offender = z.strictObject({
   time: z.string().describe('When the machine last acted.'),
 })
 export type Offender = z.output<typeof Offender>
+
+/** Such as "1310Mi of memory" or "3000 tasks". */
+export function formatUse({ resource, used }: Pick<Offender, 'resource' | 'used'>): string {
+  return resource === 'memory' || resource === 'disk' ? `${used} of ${resource}` : `${used} ${resource}`
+}

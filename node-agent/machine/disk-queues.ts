@@ -10,6 +10,7 @@ import type { Logger } from 'pino'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { listIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
+import { WORKLOAD_SLICE } from '../../lib/os/slices.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { writeIfChanged } from '../units/systemd/files.ts'
 
@@ -18,6 +19,7 @@ const SETTINGS = ['scheduler', 'nr_requests', 'max_sectors_kb'] as const
 type Queue = Readonly<Record<(typeof SETTINGS)[number], string>>
 
 const DISKS = '/sys/block'
+const WORKLOAD_WEIGHT = `/sys/fs/cgroup/${WORKLOAD_SLICE}/io.bfq.weight`
 const ADMINISTRATOR_RULES = '/etc/udev/rules.d'
 /** The previous settings by disk. A disk is configured once in a boot, so that a later change by hand lasts. */
 const RECORD = '/run/flotilla-disk-queues.json'
@@ -43,17 +45,17 @@ export function diskQueueRunnables({ driver, isTemporary, log }: DiskQueueOption
   const hasIoWeights = existsSync('/sys/fs/cgroup/cgroup.controllers')
   if (driver.kind !== 'system' || isTemporary || !managesHardware || !hasIoWeights) return []
   const start = async (signal: AbortSignal): Promise<void> => {
-    do await configureDisks(log, signal).catch((err) => log.warn({ err }, 'failed to configure the queues of disks'))
+    const configure = (): Promise<void> => configureDisks(log).then(() => applyWeights(signal))
+    do await configure().catch((err) => log.warn({ err }, 'failed to configure the queues of disks'))
     while (await sleep(systemClock, CHECK_INTERVAL_MS, signal))
   }
   return [{ name: 'disk queues', start }]
 }
 
-async function configureDisks(log: Logger, signal: AbortSignal): Promise<void> {
+async function configureDisks(log: Logger): Promise<void> {
   const record = readRecord()
   const disks = (await listIfExists(DISKS)).filter((name) => DISK_NAME.test(name) && !(name in record))
   if (disks.length === 0 || (await hasAdministratorRule())) return
-  let hasChanged = false
   for (const disk of disks) {
     const previous = readQueue(disk)
     if (!KERNEL_DEFAULTS.includes(previous.scheduler) || (await isMultipathMember(disk))) continue
@@ -61,15 +63,17 @@ async function configureDisks(log: Logger, signal: AbortSignal): Promise<void> {
     await writeIfChanged(RECORD, JSON.stringify(record))
     try {
       await writeQueue(disk, planQueue(previous))
-      hasChanged = true
       log.info({ disk, previous }, 'selected the I/O scheduler BFQ')
     } catch (err) {
       log.warn({ err, disk }, "failed to select BFQ, so the host's services have no priority on this disk")
     }
   }
-  // The cgroups have files for BFQ's weights only once its module is loaded. A reload makes systemd write them.
-  if (hasChanged)
-    await runOrThrow('systemctl', ['daemon-reload'], { env: process.env, timeoutMs: RELOAD_TIMEOUT_MS, signal })
+}
+
+/** The cgroups have files for BFQ's weights only once its module is loaded. A reload makes systemd write them. */
+async function applyWeights(signal: AbortSignal): Promise<void> {
+  if (!readTextOrEmpty(WORKLOAD_WEIGHT).startsWith('default 100\n')) return
+  await runOrThrow('systemctl', ['daemon-reload'], { env: process.env, timeoutMs: RELOAD_TIMEOUT_MS, signal })
 }
 
 function planQueue({ max_sectors_kb }: Queue): Queue {

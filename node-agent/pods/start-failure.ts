@@ -66,3 +66,15 @@ export function nextRequeueAt({ reason, sinceMs, retryAtMs }: StartFailure, nowM
     ? sinceMs + PULL_ERROR_VISIBLE_MS
     : retryAtMs
 }
+
+const EVENTS: Readonly<Record<string, string>> = {
+  PostStartHookError: 'FailedPostStartHook',
+  FailedMount: 'FailedMount',
+  InvalidImageName: 'InspectFailed',
+}
+
+/** The reason of the failure's Event. `name` is the container's, or '' for the sandbox. */
+export function eventOf({ reason }: StartFailure, name: string): string {
+  if (name === '') return 'FailedCreatePodSandBox'
+  return EVENTS[reason] ?? 'Failed'
+}

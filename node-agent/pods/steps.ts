@@ -29,7 +29,7 @@ import { applyResize } from './resize/apply.ts'
 import { refuseRoot } from './run-as-user.ts'
 import type { Sandboxes } from './sandbox/index.ts'
 import { withoutProgram } from './secret-arguments.ts'
-import { ContainerError, nextBackoffMs, type StartFailure, toStartFailure } from './start-failure.ts'
+import { ContainerError, eventOf, nextBackoffMs, toStartFailure } from './start-failure.ts'
 import type { TerminationMessages } from './termination-message.ts'
 import type { PodWorkerState, StepInFlight } from './worker-state.ts'
 
@@ -168,7 +168,10 @@ async function removeContainer(
 /** The containers go last, because the step is planned again for as long as one is left. */
 async function discard(pod: Readonly<Pod>, ids: readonly string[], tools: StepDependencies): Promise<void> {
   await tools.clearEmptyDirs(pod)
-  for (const id of ids) await tools.engine.remove(id)
+  for (const id of ids) {
+    await tools.files.detach(id, { discardsLayer: true })
+    await tools.engine.remove(id)
+  }
 }
 
 async function createSandbox(
@@ -384,15 +387,4 @@ async function handleFailure(
   const startFailure = toStartFailure(error, image, memory.startFailures.get(name), Date.now())
   memory.startFailures.set(name, startFailure)
   if (pod) tools.onEvent(pod, 'Warning', eventOf(startFailure, name), startFailure.message)
-}
-
-const EVENTS: Readonly<Record<string, string>> = {
-  PostStartHookError: 'FailedPostStartHook',
-  FailedMount: 'FailedMount',
-  InvalidImageName: 'InspectFailed',
-}
-
-function eventOf({ reason }: StartFailure, name: string): string {
-  if (name === '') return 'FailedCreatePodSandBox'
-  return EVENTS[reason] ?? 'Failed'
 }

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import { Offender } from '../../crds/machine/offenders.ts'
+import { formatUse, Offender } from '../../crds/machine/offenders.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { parseUnit } from '../../crds/unit/unit-syntax.ts'
 import { backoffMs } from '../../lib/async/backoff.ts'
@@ -115,12 +115,13 @@ export class Offenders {
     return [...this.#entries.values()].filter((entry) => entry.filled || this.findBackoff(entry))
   }
 
-  findBackoff({ offender, atMs, repeats }: Entry): Backoff | undefined {
-    const { action, used, resource } = offender
+  findBackoff({ offender, atMs, repeats, filled }: Entry): Backoff | undefined {
+    const { action } = offender
     const delayMs = backoffMs(BACKOFF, repeats)
+    const isReleased = action === 'Stopped' && filled === undefined
     // The clock may have been set back.
-    if (action === 'Throttled' || Math.abs(this.#nowMs() - atMs) >= delayMs) return undefined
-    const message = `killed, because it used ${used} of the machine's ${resource}; it restarts after ${delayMs / 1_000} s`
+    if (action === 'Throttled' || isReleased || Math.abs(this.#nowMs() - atMs) >= delayMs) return undefined
+    const message = `killed, because it used ${formatUse(offender)}; it restarts after ${delayMs / 1_000} s`
     return { message, untilMs: atMs + delayMs }
   }
 
@@ -188,9 +189,9 @@ export class Offenders {
     return this.findBackoff(earlier) ? earlier.repeats : earlier.repeats + 1
   }
 
-  #recordEvent(subject: Subject, { used, resource, action }: Offense): void {
+  #recordEvent(subject: Subject, offense: Offense): void {
     const type = 'pod' in subject ? { apiVersion: 'v1', kind: 'Pod' } : { apiVersion: Unit.apiVersion, kind: Unit.kind }
-    const message = `used ${used} of the machine's ${resource}, and was ${action.toLowerCase()}`
+    const message = `used ${formatUse(offense)}, and was ${offense.action.toLowerCase()}`
     const { metadata } = objectOf(subject)
     this.#options.events.record({ ...type, metadata }, { type: 'Warning', reason: 'ExcessiveUse', message })
   }

@@ -51,6 +51,7 @@ const MEMORY_MARGIN = 128 * MIB
 /** The page cache that the workloads keep, however much memory the host's own processes take. */
 const MIN_CACHE = 32 * MIB
 const MIN_ATTRIBUTED_LOSS = 32 * MIB
+const MAX_BYSTANDER_SHARE = 0.2
 const TASK_MARGIN_SHARE = 0.05
 const TASK_THRESHOLD_SHARE = 0.1
 const MAX_CONTAINER_TASKS = 16_384
@@ -73,10 +74,10 @@ export function findMemoryShortage(state: MemoryState): MemoryShortage | undefin
   return isMemoryLow(state) && (isBudgetUsed || stallShare >= THRASHING_STALL_SHARE) ? 'Imminent' : undefined
 }
 
-/** Whether the host's own processes have taken most of the memory that the machine has lost since `before`. */
+/** Whether the host's own processes have taken nearly all the memory that the machine has lost since `before`. */
 export function hasHostGrown(before: MemorySplit, now: MemorySplit): boolean {
   const lost = before.available - now.available
-  return lost >= MIN_ATTRIBUTED_LOSS && now.workloadBytes - before.workloadBytes < lost / 2
+  return lost >= MIN_ATTRIBUTED_LOSS && now.workloadBytes - before.workloadBytes < MAX_BYSTANDER_SHARE * lost
 }
 
 function excessOf({ used, requested }: Usage): number {

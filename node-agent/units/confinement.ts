@@ -15,7 +15,10 @@ const CONFINEMENT_DROP_IN = '00-flotilla-confinement.conf'
 
 /** An operator needs SSH most when the machine is overloaded. */
 const SSH_SERVERS = /^sshd?(?:@.*)?\.service$/
-const UNIT_DIRECTORIES = ['/etc/systemd/system', '/etc/systemd/system.control', '/run/systemd/system']
+const UNIT_DIRECTORIES = ['/etc', '/run', '/usr/lib'].flatMap((root) => [
+  `${root}/systemd/system`,
+  `${root}/systemd/system.control`,
+])
 
 /** False for a Unit that runs a service of the host, such as Docker. */
 export function isWorkload(unit: Readonly<Unit>): boolean {
@@ -24,18 +27,19 @@ export function isWorkload(unit: Readonly<Unit>): boolean {
 }
 
 /** systemd puts the instances of a template into a slice of their own, on which the user may have set limits. */
-function hasConfiguredSlice(unitName: string, directories: readonly string[]): boolean {
+function hasConfiguredSlice(unitName: string, units: readonly Readonly<Unit>[]): boolean {
   const [template = '', instance] = unitName.split('@')
   if (instance === undefined) return false
   const slice = `system-${template.replaceAll('-', '\\x2d')}.slice`
-  return directories.some((directory) => existsSync(`${directory}/${slice}`) || existsSync(`${directory}/${slice}.d`))
+  const paths = UNIT_DIRECTORIES.flatMap((directory) => [`${directory}/${slice}`, `${directory}/${slice}.d`])
+  return units.some((unit) => unitNameOf(unit) === slice) || paths.some(existsSync)
 }
 
 /** A setting of the unit file stays as written. A running service is confined from its next start. */
 export function confinementDropIns(
   unit: Readonly<Unit>,
   capacityBytes: number,
-  directories: readonly string[] = UNIT_DIRECTORIES,
+  units: readonly Readonly<Unit>[] = [],
 ): DropIn[] {
   const { content, dropIns = [], resources } = unit.spec
   const unitName = unitNameOf(unit)
@@ -44,7 +48,7 @@ export function confinementDropIns(
   const requestedBytes = quantityNumber(resources?.requests?.memory ?? 0)
   const defaults = { Slice: UNIT_SLICE, OOMScoreAdjust: oomScoreAdjByRequest(requestedBytes, capacityBytes) }
   const written = new Set(parseUnitFile(content).entries.map(({ key }) => key))
-  if (hasConfiguredSlice(unitName, directories)) written.add('Slice')
+  if (hasConfiguredSlice(unitName, units)) written.add('Slice')
   const lines = Object.entries(defaults).flatMap(([key, value]) => (written.has(key) ? [] : `${key}=${value}\n`))
   return lines.length === 0 ? [] : [{ name: CONFINEMENT_DROP_IN, content: `[Service]\n${lines.join('')}` }]
 }

@@ -216,14 +216,14 @@ function readUnit(
   unit: Readonly<Unit>,
   driver: Observer,
   copy: Readonly<Unit> | undefined,
-  { online, machineName, sources, exclusive, isWaiting }: ObserveInput,
+  { online, machineName, sources, exclusive, isWaiting, units }: ObserveInput,
 ): DesiredUnit {
   const { content } = unit.spec
   // Templates are installed, never started.
   const isForOthers = isTemplate(unitNameOf(unit))
   const isFenced = isExclusive(unit)
   const missing = isWaiting(unit) ? TEMPLATE_PENDING : missingSources(unit, sources)
-  const confinement = driver.slices ? confinementDropIns(unit, totalmem()) : []
+  const confinement = driver.slices ? confinementDropIns(unit, totalmem(), units) : []
   const file = renderUnit(unit, sources, [...confinement, ...exclusive.dropIns(unit)])
   return {
     uid: uidOf(unit),

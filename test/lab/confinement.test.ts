@@ -108,6 +108,7 @@ for (const [speed, script] of Object.entries({ slow: SLOW_LEAK, fast: FAST_LEAK 
     assert.match(message, 'add "--memory 512m" to its "docker run"')
     const hasBackedOff = async () => (await read(`unit/${name}`, '{.status.conditions}')).includes('it restarts after')
     await until(hasBackedOff, { what: 'the backoff', ...SLOW })
+    await assertTimelineExplains(name, 'memory')
     await assertBystanderRuns()
     await fleet.clear()
   })

@@ -1,5 +1,7 @@
-// extended, deadline: 600 s
+// extended, deadline: 700 s
 /** Writers fill the small disk of a machine, beside a database that has more data than they do and writes a little. */
+
+import { writeFileSync } from 'node:fs'
 import { appendFile, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -256,6 +258,23 @@ for (const [place, directory] of Object.entries({ 'writable layer': '/tmp', empt
     await waitForPressure('False')
     assert.equal(await listBystanders(), bystanders)
   })
+
+step('a Compose service that fills its writable layer restarts without it', async () => {
+  const file = join(tempDir(), 'compose.yaml')
+  const command = ['sh', '-c', writeOnce('/tmp', UPLOAD).replaceAll('$', () => '$$')]
+  writeFileSync(
+    file,
+    JSON.stringify({ name: 'blog', services: { cache: { image: IMAGE, command, restart: 'always' } } }),
+  )
+  await run(['compose', '-f', file, 'up', '-d'])
+  await waitFor('the second stop', async () => {
+    const { items } = await product.admin.list(Pod, { namespace: 'blog' })
+    return items.length === 1 && items.some((pod) => findHold(pod)?.includes('restarts after 20 s'))
+  })
+  await run(['compose', '-f', file, 'down'])
+  await waitForPressure('False')
+  assert.equal(await listBystanders(), bystanders)
+})
 
 step('when a file of the host fills the disk, nothing is stopped', async () => {
   await onMachine('fallocate -l $(($(df --output=avail -m /var | tail -1) - 100))M /var/download')

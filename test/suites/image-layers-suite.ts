@@ -194,7 +194,7 @@ test('a machine exports two images at a time, and reads them only as fast as the
   await until(() => archives.every((archive) => archive.destroyed), { what: 'the exports end' })
 })
 
-test('a machine loads two uploads at a time, and the others wait for their turn', async () => {
+test('a machine loads two uploads at a time, and the others are queued', async () => {
   const { receive } = m1.loadedImages
   const admission = new EventEmitter()
   let startedCount = 0

@@ -6,7 +6,7 @@ import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import { isComposeObject, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { templateOf } from '../../../crds/kubernetes/pod/template.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
-import type { Offender } from '../../../crds/machine/offenders.ts'
+import { formatUse, type Offender } from '../../../crds/machine/offenders.ts'
 import { findTopOwner } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import type { Warning } from './result.ts'
@@ -61,10 +61,9 @@ function findWorkload({ workload }: Offender, view: View): PartialObject | undef
 }
 
 function describe(subject: PartialObject, offender: Offender, machine: string): Finding {
-  const { container, resource, used, action, time } = offender
+  const { container, resource, action, time } = offender
   const user = container === undefined ? 'it' : `its container ${container}`
-  const amount = resource === 'memory' || resource === 'disk' ? `${used} of ${resource}` : `${used} ${resource}`
-  const message = `${user} used ${amount} on ${machine}, and ${OUTCOMES[action]}; ${advise(subject, offender)}`
+  const message = `${user} used ${formatUse(offender)} on ${machine}, and ${OUTCOMES[action]}; ${advise(subject, offender)}`
   const summary = `was using up a machine's ${resource}`
   return { subject, summary, warning: { reason: REASONS[resource], message, machine, since: time } }
 }
@@ -104,7 +103,7 @@ function adviseOnMemory(subject: PartialObject, { container: name }: Offender): 
 }
 
 /** Containers all have the same limit of tasks. */
-function adviseOnTasks(subject: PartialObject, { action, used }: Offender): string {
+function adviseOnTasks(subject: PartialObject, { action, used, container }: Offender): string {
   if (subject.kind !== 'Unit') {
     const init = isComposeObject(subject) ? 'init: true' : 'shareProcessNamespace: true'
     return `restart it and fix the leak; if the tasks are orphaned zombies, "${init}" reaps them`
@@ -112,6 +111,7 @@ function adviseOnTasks(subject: PartialObject, { action, used }: Offender): stri
   const isThrottled = action === 'Throttled'
   const purpose = isThrottled ? 'if that is no leak and it needs a higher limit' : 'to set a limit'
   const tasks = isThrottled ? 2 * Number(used) : SUGGESTED_TASKS
+  if (container !== undefined) return `${purpose}, add "--pids-limit ${tasks}" to its "docker run"`
   if (isLimitable(subject)) return `${purpose}, run: ${formatLimit(subject, `--tasks ${tasks}`)}`
   return `${purpose}, set spec.resources.limits.tasks to ${tasks} ${describeSource(subject)}`
 }

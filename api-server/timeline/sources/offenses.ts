@@ -1,7 +1,7 @@
-/** Tells the exits that a machine caused to protect itself from crashes, by the reports in its status. */
+/** Distinguishes the exits that a machine caused to protect itself from crashes, by the reports in its status. */
 import { Machine } from '../../../crds/index.ts'
 import type { RelatedObjects } from '../../../crds/kind/kind.ts'
-import type { Offender } from '../../../crds/machine/offenders.ts'
+import { formatUse, type Offender } from '../../../crds/machine/offenders.ts'
 import { waitFor } from '../../../lib/async/wait-for.ts'
 import type { Finding } from './detector.ts'
 
@@ -39,14 +39,15 @@ export function findOffense(exit: ObservedExit, related: RelatedObjects): Promis
 }
 
 function explains({ workload, container, action, time }: Offender, exit: ObservedExit): boolean {
-  if (workload !== exit.workload || (container !== undefined && container !== exit.container)) return false
+  // A Unit's exit has no container, although its report may name one.
+  const isOtherContainer = container !== undefined && exit.container !== undefined && container !== exit.container
+  if (workload !== exit.workload || isOtherContainer) return false
   const delayMs = Date.parse(exit.time ?? '') - Date.parse(time)
   // A stopped workload has a grace period, and is reported until it starts again.
   if (action === 'Stopped') return delayMs >= -TOLERANCE_MS
   return action === 'Killed' && exit.isSignaled && Math.abs(delayMs) <= TOLERANCE_MS
 }
 
-export function describeOffense(subject: string, { resource, used }: Offender): Outcome & Pick<Finding, 'cause'> {
-  const amount = resource === 'memory' || resource === 'disk' ? `${used} of ${resource}` : `${used} ${resource}`
-  return { ...OFFENSES[resource], cause: `${subject} used ${amount}` }
+export function describeOffense(subject: string, offender: Offender): Outcome & Pick<Finding, 'cause'> {
+  return { ...OFFENSES[offender.resource], cause: `${subject} used ${formatUse(offender)}` }
 }

@@ -75,9 +75,9 @@ async function change(
 
 function addLimits(set: Command, io: Io): void {
   const command = withNamespace(withKubeconfig(set.command('limits')))
-    .summary('set the most that an application may use; pods are replaced')
+    .summary("set an application's resource limits; pods are replaced")
     .description(
-      'Sets the most that a unit or a container may use. Pods are replaced, and a container without a request then requests its limit.',
+      'Sets the resource limits of a unit or a container. Pods are replaced, and a container without a request then requests its limit.',
     )
     .argument('<application>', 'a unit, or KIND/[NAMESPACE/]NAME of a Deployment, StatefulSet, DaemonSet or CronJob')
     .option('--cpu <cores>', 'such as 500m or 2')

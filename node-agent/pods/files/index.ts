@@ -58,7 +58,7 @@ export interface FileKeeper {
   /** Call it between the container's creation and its start. */
   attach(pod: Readonly<Pod>, id: string, hasImageVolumes: boolean): Promise<void>
   /** Call it before any container is removed. */
-  detach(id: string): Promise<void>
+  detach(id: string, options?: { readonly discardsLayer: boolean }): Promise<void>
   /** Call it once the pod has no containers. */
   release(uid: string): Promise<void>
   /** Erases unused files now, if their disk is filling up. */
@@ -209,12 +209,14 @@ function createKeeper(state: State, options: FilesOptions, engine: Engine, signa
       const hasKeptVolumes = store.list().some(({ holder, volumes }) => holder?.id === id && volumes.length > 0)
       if (hasKeptVolumes) await examine(pod, state, options)
     },
-    detach: async (id) => {
+    detach: async (id, { discardsLayer } = { discardsLayer: false }) => {
       const allRuns = [...state.observed.values()].flatMap(({ containers }) => [...containers.values()])
       const latest = allRuns.find((runs) => runs.some((run) => run.id === id))?.find(hasStarted)
       if (latest) await track(latest, host)
+      const collectHeld = (record: FilesRecord) =>
+        collect(discardsLayer ? { ...record, layerKey: undefined } : record, host)
       for (const record of store.list().filter(({ holder }) => holder?.id === id))
-        await update(record, store, (current) => current.holder?.id === id && collect(current, host))
+        await update(record, store, (current) => current.holder?.id === id && collectHeld(current))
     },
     release: async (uid) => {
       const isUsed = ({ podUid, releasedAtMs }: FilesRecord) => podUid === uid && releasedAtMs === undefined

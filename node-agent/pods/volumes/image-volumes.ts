@@ -76,7 +76,10 @@ export async function mountImageVolumes(request: ImageVolumesRequest, host: Volu
   const isMountPoint = (path: string): boolean => request.mounts.some(({ settings }) => settings.Target === path)
   // Only an empty directory is filled: the data has precedence over the image, and an outer directory over an inner.
   for (const directory of kept.filter(({ path }) => isMountPoint(path))) await handOver(directory, request, host)
-  if (isFirstRun) await fillFromImage(request, host)
+  // A pod that has filled the disk restarts with new emptyDirs.
+  const isEmptyDir = ({ volumeName }: VolumeMount): boolean =>
+    request.pod.spec.volumes?.some(({ name, emptyDir }) => name === volumeName && emptyDir) ?? false
+  await fillFromImage(isFirstRun ? request : { ...request, mounts: request.mounts.filter(isEmptyDir) }, host)
   const declared = new Set(request.imageVolumes.map((path) => posix.resolve('/', path)))
   const mounts: MountSettings[] = []
   const unmounted: string[] = []

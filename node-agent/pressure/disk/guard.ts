@@ -55,7 +55,7 @@ export class DiskGuard implements Runnable, DiskWriters {
   readonly #limitWalks = limiter(WALK_CONCURRENCY)
   /** By device and resource. */
   readonly #gauges = new Map<string, Gauge>()
-  /** The writers that have been told to stop and still have processes, by the key of the subject. */
+  /** The writers that are stopping, by the key of the subject. */
   readonly #stopping = new Map<string, { readonly writer: Writer; readonly gauge: Gauge }>()
   /** A directory on each disk that the workloads write to. */
   #directories: readonly string[] = []
@@ -247,7 +247,7 @@ export class DiskGuard implements Runnable, DiskWriters {
     const { offenders } = this.#options
     for (const entry of this.#listHeld()) {
       if (entry.filled === undefined) continue
-      // A disk that has no level is gone, or does not respond. A writer that goes on is stopped again.
+      // A disk that has no level is gone, or does not respond. A writer that keeps writing is stopped again.
       const level = this.#gauges.get(entry.filled.levelKey)?.level
       const hasRoom = level === undefined || level.available >= recoveryLevel(level)
       if ((hasRoom && !offenders.findBackoff(entry)) || (await isReplaced(entry.filled))) offenders.release(entry)

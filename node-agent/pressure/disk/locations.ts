@@ -8,7 +8,6 @@ import { volumeClaimName } from '../../../crds/kubernetes/pod/sources.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
-import { findComposeService } from '../../../lib/workloads/container-files.ts'
 import { listPersistentMounts } from '../../../lib/workloads/persistent-mounts.ts'
 import { latestRuns, type ObservedPod } from '../../pods/observed-pod.ts'
 import { containersOf } from '../../pods/plan.ts'
@@ -73,11 +72,9 @@ export function listContainerTargets(pod: Readonly<Pod>, observed: ObservedPod, 
   const volumes = latestRuns(observed).flatMap(({ anonymousVolumes = [] }) => anonymousVolumes)
   const logs = latestRuns(observed).flatMap(({ logPath }) => (logPath ? dirname(logPath) : []))
   const ephemeral = [...listEphemeralDirectories(pod, observed, dataDir), ...logs]
-  // Compose keeps a container's files until it is recreated, so they may be the user's data.
-  const type = findComposeService(pod) === undefined ? 'ephemeral' : 'data'
   return [
     ...volumes.map(({ source }): Target => ({ path: source, type: 'data', subject })),
-    ...ephemeral.map((path): Target => ({ path, type, subject })),
+    ...ephemeral.map((path): Target => ({ path, type: 'ephemeral', subject })),
   ]
 }
 

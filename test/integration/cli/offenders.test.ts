@@ -132,7 +132,7 @@ test('bad limits are rejected with their cause', async () => {
   }
 })
 
-test('the timeline tells a kill by the machine from a crash, even if the report arrives after the exit', async () => {
+test('the timeline distinguishes a kill by the machine from a crash, even if the report arrives after the exit', async () => {
   const cases: readonly (readonly [name: string, offense: Partial<Offender>, summary: string])[] = [
     ['leak', { container: 'app' }, "was killed for using up a machine's memory"],
     ['forks', { resource: 'tasks', used: '1900' }, "was killed for using up a machine's tasks"],

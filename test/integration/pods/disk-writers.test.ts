@@ -69,8 +69,8 @@ test('the growing claim is held and named on a disk of its own, also after a res
     await until(() => guard.hasHolds([dev]), { what: 'the level of the disk' })
     assert.not(guard.hasHolds([dev + 1]))
     rmSync(join(disk.directory, 'uploads'), { recursive: true })
-    await until(() => !guard.hasHolds([dev]), { what: 'the hold ends' })
-    assert.equal(offenders.list(), [])
+    await until(() => offenders.list().length === 0, { what: 'the report ends' })
+    assert.equal([guard.findHold(uploads), guard.hasHolds([dev])], [undefined, false])
   } finally {
     await stop()
   }

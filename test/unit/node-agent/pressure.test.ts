@@ -54,7 +54,7 @@ for (const [name, consumers, shortage, expected] of CHOICES)
 test("a leak of the host's own makes no workload an offender", () => {
   const split = (available: number, used: number) => ({ available: available * MIB, workloadBytes: used * MIB })
   assert.ok(hasHostGrown(split(200, 450), split(90, 460)))
-  assert.not(hasHostGrown(split(200, 450), split(90, 550)))
+  assert.not(hasHostGrown(split(200, 450), split(90, 495)))
   assert.not(hasHostGrown(split(95, 450), split(90, 450)), 'too little was seen')
   assert.is(chooseForMemory([pod('db', 450)], 'Exhausted', CAPACITY, true)?.action, 'Evict')
 })
@@ -104,9 +104,8 @@ test("a Unit's own settings stay, and the host's services are not confined", () 
 })
 
 test("a template's instances stay in their slice if the user has configured it", () => {
-  const directory = tempDir()
-  mkdirSync(join(directory, 'system-my\\x2dweb.slice.d'))
-  const render = (name: string) => confinementDropIns(unitOf(name, {}), 2_048 * MIB, [directory])[0]?.content ?? ''
+  const units = [unitOf('slice', { unitName: 'system-my\\x2dweb.slice' })]
+  const render = (name: string) => confinementDropIns(unitOf(name, {}), 2_048 * MIB, units)[0]?.content ?? ''
   assert.not.match(render('my-web@1.service'), 'Slice=')
   assert.match(render('other@1.service'), 'Slice=')
 })

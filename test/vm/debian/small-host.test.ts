@@ -148,6 +148,7 @@ async function restartAgent(guest: Guest): Promise<void> {
 /** The second disk holds the package. */
 async function expectChoiceToLast(guest: Guest): Promise<void> {
   const scheduler = '/sys/block/vdb/queue/scheduler'
+  assert.match(await guest.run(`cat ${scheduler}`), '[bfq]')
   await guest.run(`echo none >${scheduler}`)
   await restartAgent(guest)
   assert.match(await guest.run(`cat ${scheduler}`), '[none]', 'a change by hand lasts')

@@ -41,6 +41,7 @@ test('a fleet in which three machines renew late allows all a longer silence, fo
   assert.is(measureDetectionMs(3, 0), 15_000)
   assert.is(measureDetectionMs(2, 0), LEASE_MS)
   assert.is(measureDetectionMs(3, 60_000), LEASE_MS)
+  assert.is(measureDetectionMs(3, -5_000), LEASE_MS, 'the others were late because their server failed')
 })
 
 test('seeing the same version again is not a renewal', () => {
