@@ -4,6 +4,9 @@ import * as z from 'zod'
 export const Offender = z.strictObject({
   workload: z.string().describe('The workload, as NAMESPACE/KIND/NAME. The namespace of a Unit is empty.'),
   container: z.string().optional().describe('The container that used the most.'),
+  volume: z.string().optional().describe("The pod's emptyDir in memory that it filled."),
+  claim: z.string().optional().describe('The claim through which it filled a disk.'),
+  directory: z.string().optional().describe('The directory on the machine through which a pod filled a disk.'),
   resource: z.enum(['memory', 'tasks', 'disk', 'inodes']).describe('What it was using up.'),
   used: z.string().describe('How much it used, as a quantity.'),
   action: z

@@ -500,6 +500,15 @@ spec:
                       container:
                         description: The container that used the most.
                         type: string
+                      volume:
+                        description: The pod's emptyDir in memory that it filled.
+                        type: string
+                      claim:
+                        description: The claim through which it filled a disk.
+                        type: string
+                      directory:
+                        description: The directory on the machine through which a pod filled a disk.
+                        type: string
                       resource:
                         type: string
                         enum:

@@ -334,8 +334,8 @@ function planTermination({ pod, observed, isPressureVictim, deletedAtMs, nowMs }
 }
 
 /** A pod that has filled its ephemeral storage loses it, as after an eviction. Its init containers then run again. */
-function planHeld(view: PodView, { restartsAtMs }: PodHold): Step[] {
-  if (restartsAtMs === undefined) return planTermination(view, false)
+function planHeld(view: PodView, { discards }: PodHold): Step[] {
+  if (!discards) return planTermination(view, false)
   const { pod, observed } = view
   if (stopOrder(pod, observed).length > 0) return planTermination({ ...view, isPressureVictim: true }, false)
   const runs = [...observed.containers.values()].flat().filter(({ isRemoved }) => !isRemoved)

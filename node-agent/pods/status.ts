@@ -193,7 +193,7 @@ function stateOf(view: PodView, container: PodContainer, newest: EngineContainer
   if (newest !== undefined && isRunning(newest)) return { running: { startedAt: seconds(newest.startedAt) } }
   const isDone = newest !== undefined && hasExited(newest) && isTerminating(view)
   if (view.hold !== undefined && !isTerminating(view) && !hasCompleted(view, container, newest))
-    return { waiting: { reason: 'DiskExhausted', message: view.hold.message } }
+    return { waiting: { reason: view.hold.reason, message: view.hold.message } }
   if (startFailure && !isDone) return { waiting: waitingState(startFailure, view.nowMs) }
   if (newest === undefined || !hasExited(newest)) return { waiting: { reason: waitingReason(view, container) } }
   const backoffMs = isRestartDue(view.pod, newest) ? 0 : backoffAfter(view, container.name, newest)

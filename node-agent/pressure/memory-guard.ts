@@ -5,6 +5,7 @@
 import { BACKGROUND_SLICE, WORKLOAD_SLICE } from '../../lib/os/slices.ts'
 import { pressureMessage } from '../pods/pressure/policy.ts'
 import { formatAmount } from '../pods/pressure/thresholds.ts'
+import { measureMemoryVolumes } from '../pods/volumes/in-memory.ts'
 import type { Group } from '../stats/cgroups.ts'
 import {
   chooseForMemory,
@@ -16,11 +17,23 @@ import {
   type MemoryState,
   rankConsumers,
 } from './policy.ts'
-import { readHeldMemory, readMemory, readMemoryLimit, readMemoryStallMs, readOomKillCount } from './readings.ts'
+import {
+  readHeldMemory,
+  readMemory,
+  readMemoryLimit,
+  readMemoryStallMs,
+  readOomKillCount,
+  readSharedMemory,
+} from './readings.ts'
 import { keyOfSubject } from './subjects.ts'
 import { type GuardTools, killCgroup, type Measured } from './workloads.ts'
 
 type MemoryLevel = Omit<MemoryState, 'stallShare'>
+
+interface MemoryUser extends Measured {
+  /** The pod's largest volume in memory, if such volumes hold so much that killing a container would not help. */
+  readonly filledVolume?: string | undefined
+}
 
 /** The workload that ranked first while memory was falling fast. */
 interface Suspect {
@@ -37,6 +50,7 @@ const SUSPECT_MS = 30_000
 const STALL_WINDOW_MS = 2_000
 const GROWTH_WINDOW_MS = 60_000
 const MIN_GROWTH_BYTES = 8 * MIB
+const FILLED_VOLUME_SHARE = 0.25
 const MIN_BACKGROUND_BYTES = 16 * MIB
 /** The time that a killed or evicted workload gets to release its memory, before another is chosen. */
 const RELEASE_MS = { Kill: 1_000, Evict: 5_000 } as const
@@ -85,8 +99,21 @@ export class MemoryGuard {
     this.#waitsUntilMs = performance.now() + durationMs
   }
 
-  #measure(): Measured[] {
-    return this.#tools.workloads.measure((group) => this.#readUsedMemory(group))
+  #measure(): MemoryUser[] {
+    const measured = this.#tools.workloads.measure((group) => this.#readUsedMemory(group))
+    return measured.map((workload) => this.#addMemoryVolumes(workload))
+  }
+
+  /** The files that earlier runs of its containers have written are in no cgroup of the pod. */
+  #addMemoryVolumes(workload: Measured): MemoryUser {
+    const { subject, members, sandboxPid } = workload
+    if (sandboxPid === undefined || 'unit' in subject) return workload
+    const { cgroups } = this.#tools.workloads
+    const volumes = [...measureMemoryVolumes(subject.pod, sandboxPid)].sort(([, a], [, b]) => b - a)
+    const fileBytes = volumes.reduce((sum, [, bytes]) => sum + bytes, 0)
+    const countedBytes = members.reduce((sum, { group }) => sum + readSharedMemory(cgroups, group), 0)
+    const used = workload.used + Math.max(0, fileBytes - countedBytes)
+    return { ...workload, used, filledVolume: fileBytes >= FILLED_VOLUME_SHARE * used ? volumes[0]?.[0] : undefined }
   }
 
   #readUsedMemory(group: Group): number {
@@ -144,7 +171,7 @@ export class MemoryGuard {
     if (this.#pollKernelKills() || !findMemoryShortage({ ...memory, ...readMemory(workloads.cgroups) })) return
     const { consumer, action } = verdict
     if (action === 'Evict' && performance.now() - (this.#shortSinceMs ?? 0) < EVICTION_DELAY_MS) return
-    const { subject, largest, isEvictable } = consumer
+    const { subject, members, largest, isEvictable, filledVolume } = consumer
     // Without root, the agent can stop a container only through Docker.
     const evicts = action === 'Evict' || (isEvictable && process.getuid?.() !== 0)
     if (evicts && 'pod' in subject) {
@@ -152,9 +179,9 @@ export class MemoryGuard {
       this.#wait(RELEASE_MS.Evict)
       return
     }
-    killCgroup(workloads.cgroups, largest.group)
+    for (const { group } of filledVolume === undefined ? [largest] : members) killCgroup(workloads.cgroups, group)
     this.#wait(RELEASE_MS.Kill)
-    this.#reportKill(consumer)
+    this.#reportKill(consumer, filledVolume)
   }
 
   /** Growth shows from the second check on. A workload that has started since the first has grown from nothing. */
@@ -163,12 +190,12 @@ export class MemoryGuard {
     return used - (this.#baseline.used.get(keyOfSubject(subject)) ?? 0) >= MIN_GROWTH_BYTES
   }
 
-  #reportKill({ subject, largest, used: usedBytes }: Measured): void {
+  #reportKill({ subject, largest, used: usedBytes }: Measured, volume?: string): void {
     const { offenders, log } = this.#tools
     const used = formatAmount('memory.available', usedBytes)
     this.#suspect = undefined
     log.warn({ object: keyOfSubject(subject), used }, "a workload was using up the machine's memory")
-    offenders.report(subject, { container: largest.container, resource: 'memory', used, action: 'Killed' })
+    offenders.report(subject, { container: largest.container, volume, resource: 'memory', used, action: 'Killed' })
   }
 
   /** Whether the kernel has killed a process since the last call. */

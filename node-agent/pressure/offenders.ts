@@ -14,10 +14,10 @@ import { limiter } from '../../lib/async/limiter.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { isUnstored, readRecordFile, writeRecordFile } from '../data-copies/record-files.ts'
-import { FilledLocation } from './disk/holds.ts'
+import { FilledLocation, type PodHold } from './disk/holds.ts'
 import { keyOfSubject, nameWorkload, objectOf, type Subject, templateOf } from './subjects.ts'
 
-export type Offense = Pick<Offender, 'container' | 'resource' | 'used' | 'action'>
+export type Offense = Pick<Offender, 'container' | 'volume' | 'claim' | 'directory' | 'resource' | 'used' | 'action'>
 
 const Entry = z.object({
   offender: Offender,
@@ -132,6 +132,19 @@ export class Offenders {
     if (entry?.filled) return entry.filled.message
     // The end of a hold starts the Unit, which would repeat a task such as a migration.
     return entry && !runsOnce(unit) ? this.findBackoff(entry)?.message : undefined
+  }
+
+  /** A pod that has filled its own storage restarts as a whole, without it. A killed container has its own backoff. */
+  findPodBackoff(pod: Readonly<Pod>): PodHold | undefined {
+    const subjectKey = keyOfSubject({ pod })
+    for (const entry of this.listHeld().filter((each) => each.subjectKey === subjectKey)) {
+      const { action, resource, volume } = entry.offender
+      const discards = resource === 'disk' || resource === 'inodes'
+      const backoff = action === 'Killed' && (discards || volume !== undefined) ? this.findBackoff(entry) : undefined
+      const reason = discards ? 'DiskExhausted' : 'MemoryExhausted'
+      if (backoff) return { reason, message: backoff.message, restartsAtMs: backoff.untilMs, discards }
+    }
+    return undefined
   }
 
   /** Lets a workload that has waited for room start again. */

@@ -54,6 +54,12 @@ export function readHeldMemory(cgroups: Cgroups, group: Group): HeldMemory {
   return { residentBytes, swapBytes: sum('total_swap') }
 }
 
+/** The part of the held memory that is in a tmpfs or a shared mapping. */
+export function readSharedMemory(cgroups: Cgroups, group: Group): number {
+  const stat = cgroups.read(group, 'memory', 'memory.stat') || cgroups.read(group, 'unified', 'memory.stat')
+  return fieldOf(stat, 'total_shmem') ?? fieldOf(stat, 'shmem') ?? 0
+}
+
 /** Processes and threads, against the lowest of the kernel's limits and that of the root cgroup. */
 export function readTasks(cgroups: Cgroups): Supply {
   const readSetting = (name: string): number =>

@@ -9,7 +9,9 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { tryKill } from '../../lib/os/signals.ts'
 import { uidOf } from '../bound-objects.ts'
+import type { EngineContainer } from '../pods/engine.ts'
 import { emptyObservedPod, isRunning, type ObservedPod } from '../pods/observed-pod.ts'
+import { isInMemory } from '../pods/plan.ts'
 import { type Eviction, isCritical } from '../pods/pressure/policy.ts'
 import { type Cgroups, findContainerGroup, type Group, openCgroups } from '../stats/cgroups.ts'
 import { unitNameOf } from '../units/bound-units.ts'
@@ -28,7 +30,7 @@ export interface PodControl {
 
 /** A container, or the processes of a Unit. */
 export interface Member {
-  readonly container?: string
+  readonly container?: string | undefined
   readonly group: Group
 }
 
@@ -39,6 +41,8 @@ export interface Workload {
   readonly requested: number
   readonly priority: number
   readonly isEvictable: boolean
+  /** Present if the pod has volumes in memory, whose files last as long as its sandbox, which is then a member. */
+  readonly sandboxPid?: number | undefined
 }
 
 export interface Measured extends Workload {
@@ -110,16 +114,22 @@ export class Workloads {
 function listPodWorkloads(pods: PodControl | undefined): Workload[] {
   const observed = pods?.observed()
   return (pods?.list() ?? []).flatMap((pod) => {
-    const members = [...(observed?.get(uidOf(pod))?.containers ?? [])].flatMap(([container, [run]]) => {
-      const text = run && isRunning(run) ? readTextOrEmpty(`/proc/${run.pid}/cgroup`) : ''
-      // The process may have exited, and left its PID to another.
-      return run && text.includes(run.id) ? { container, group: findContainerGroup(text, run.id) } : []
-    })
+    const { containers, sandboxes } = observed?.get(uidOf(pod)) ?? emptyObservedPod(uidOf(pod))
+    const sandbox = pod.spec.volumes?.some(isInMemory) ? sandboxes[0] : undefined
+    const ofSandbox = listMember(sandbox)
+    const members = [...[...containers].flatMap(([container, [run]]) => listMember(run, container)), ...ofSandbox]
     if (members.length === 0) return []
     const requested = Number((podAmounts(pod, 'requests').get('memory') ?? 0n) / ONE)
     const priority = pod.spec.priority ?? 0
-    return { subject: { pod }, members, requested, priority, isEvictable: !isCritical(pod) }
+    const sandboxPid = ofSandbox.length > 0 ? sandbox?.pid : undefined
+    return { subject: { pod }, members, requested, priority, isEvictable: !isCritical(pod), sandboxPid }
   })
+}
+
+/** Empty unless the container is running. Its process may also have exited, and left its PID to another. */
+function listMember(run: EngineContainer | undefined, container?: string): Member[] {
+  const procCgroup = run && isRunning(run) ? readTextOrEmpty(`/proc/${run.pid}/cgroup`) : ''
+  return run && procCgroup.includes(run.id) ? [{ container, group: findContainerGroup(procCgroup, run.id) }] : []
 }
 
 function listUnitWorkloads(units: readonly Readonly<Unit>[], cgroups: Cgroups, root: string): Workload[] {

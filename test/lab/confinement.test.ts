@@ -1,4 +1,4 @@
-// extended, deadline: 500 s
+// extended, deadline: 600 s
 /** Workloads without limits on a machine with 1 GiB and 2,000 tasks. test/faults/small-hosts has the whole site. */
 import * as assert from 'uvu/assert'
 import type { FleetReport } from '../../lib/diagnosis/report.ts'
@@ -123,6 +123,23 @@ for (const [speed, script] of Object.entries({ slow: SLOW_LEAK, fast: FAST_LEAK 
     await fleet.kubectl('delete', 'pod', speed)
   })
 }
+
+test('a pod that fills a volume in memory loses it, even if its limit keeps restarting its container', async () => {
+  const script = 'while :; do head -c 20000000 /dev/zero >$(mktemp /cache/XXXXXX) || exit; sleep 0.2; done'
+  const volumeMounts = [{ name: 'cache', mountPath: '/cache' }]
+  const resources = { limits: { memory: '400Mi' } }
+  const containers = [{ name: 'main', image: IMAGE, command: ['sh', '-c', script], volumeMounts, resources }]
+  const volumes = [{ name: 'cache', emptyDir: { medium: 'Memory' } }]
+  const spec = { terminationGracePeriodSeconds: 0, containers, volumes }
+  await create({ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'cache' }, spec })
+  const isHeld = async () => (await read('pod/cache', '{..waiting.reason}')) === 'MemoryExhausted'
+  await until(isHeld, { what: 'the backoff', ...SLOW })
+  const isFreed = async () => !(await fleet.on('m1', 'cat /proc/$(pidof dockerd)/mounts')).includes('_cache/_data')
+  await until(isFreed, { what: 'the end of the volume', ...SLOW })
+  assert.match(await untilNamed('cache', 'MemoryExhausted'), 'give its volume cache a sizeLimit')
+  await assertBystanderRuns()
+  await fleet.kubectl('delete', 'pod', 'cache')
+})
 
 test('a pod that leaks processes reaches its limit, and others can still start theirs', async () => {
   await createPod('forks', FORK_LEAK)

@@ -259,6 +259,16 @@ for (const [place, directory] of Object.entries({ 'writable layer': '/tmp', empt
     assert.equal(await listBystanders(), bystanders)
   })
 
+step('a pod that fills a deleted file is restarted and named', async () => {
+  const grow = 'size=$((size + 20)); fallocate -l "$size"M /proc/self/fd/3'
+  await deploy('sorter', `exec 3>/tmp/scratch; rm /tmp/scratch; ${writeOnce('/tmp', grow)}`, false)
+  await waitForPod('sorter', (pod) => findHold(pod)?.includes('restarts after 10 s'))
+  await waitFor('status names the writer', async () => /sorter.*of disk on m1/s.test(await run(['status'])))
+  await kubectl('delete', 'deployment/sorter', '--cascade=foreground')
+  await waitForPressure('False')
+  assert.equal(await listBystanders(), bystanders)
+})
+
 step('a Compose service that fills its writable layer restarts without it', async () => {
   const file = join(tempDir(), 'compose.yaml')
   const command = ['sh', '-c', writeOnce('/tmp', UPLOAD).replaceAll('$', () => '$$')]

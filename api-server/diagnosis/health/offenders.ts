@@ -63,25 +63,34 @@ function findWorkload({ workload }: Offender, view: View): PartialObject | undef
 function describe(subject: PartialObject, offender: Offender, machine: string): Finding {
   const { container, resource, action, time } = offender
   const user = container === undefined ? 'it' : `its container ${container}`
-  const message = `${user} used ${formatUse(offender)} on ${machine}, and ${OUTCOMES[action]}; ${advise(subject, offender)}`
+  const message = `${user} used ${formatUse(offender)} on ${machine}, and ${OUTCOMES[action]}; ${advise(subject, offender, machine)}`
   const summary = `was using up a machine's ${resource}`
   return { subject, summary, warning: { reason: REASONS[resource], message, machine, since: time } }
 }
 
-function advise(subject: PartialObject, offender: Offender): string {
+function advise(subject: PartialObject, offender: Offender, machine: string): string {
   if (offender.resource === 'memory') return adviseOnMemory(subject, offender)
   if (offender.resource === 'tasks') return adviseOnTasks(subject, offender)
-  return adviseOnDisk(subject, offender)
+  return adviseOnDisk(subject, offender, machine)
 }
 
 /** A pod that fills its own ephemeral storage is killed, which frees the space. Other writers are stopped. */
-function adviseOnDisk(subject: PartialObject, { action }: Offender): string {
+function adviseOnDisk(subject: PartialObject, { action, claim, directory }: Offender, machine: string): string {
+  if (claim !== undefined) {
+    const target = `pvc/${claim} -n ${subject.metadata.namespace}`
+    return `to free space, run "flotilla volume files ${target}" and "flotilla volume delete-files ${target} FILE"`
+  }
+  if (directory !== undefined) return `to free space, run "flotilla exec ${machine} -- rm -r ${directory}/FILE"`
   if (action === 'Stopped') return `for the commands that free space, run: flotilla why ${formatTarget(subject)}`
   if (!isLimitable(subject)) return 'find out why it writes so much outside its volumes'
   return `to set a limit, run: ${formatLimit(subject, '--ephemeral-storage 1Gi')}`
 }
 
-function adviseOnMemory(subject: PartialObject, { container: name }: Offender): string {
+function adviseOnMemory(subject: PartialObject, { container: name, volume }: Offender): string {
+  // The files outlast each run of the container, and so its limit.
+  if (volume !== undefined && isComposeObject(subject))
+    return 'to set a limit, give its tmpfs a size in its Compose file'
+  if (volume !== undefined) return `to set a limit, give its volume ${volume} a sizeLimit that fits the machine`
   const { kind, metadata } = subject
   const container = findContainer(subject, name)
   const resources = kind === 'Unit' ? (subject as Unit).spec.resources : container?.resources

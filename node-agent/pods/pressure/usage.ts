@@ -58,9 +58,11 @@ export function listEphemeralDirectories(pod: Readonly<Pod>, observed: ObservedP
   return [...listEmptyDirs(dataDir, pod), ...running.flatMap(({ pid }) => findUpperDirectory(pid) ?? [])]
 }
 
-function findUpperDirectory(pid: number): string | undefined {
+/** With `mountId`, undefined unless that is the process's root mount. */
+export function findUpperDirectory(pid: number, mountId?: string): string | undefined {
   const mounts = readTextOrEmpty(`/proc/${pid}/mountinfo`).split('\n')
   const root = mounts.find((line) => line.split(' ')[4] === '/')
+  if (mountId !== undefined && !root?.startsWith(`${mountId} `)) return undefined
   return /,upperdir=([^,]+)/.exec(root ?? '')?.[1]
 }
 

@@ -3,6 +3,7 @@
  * mounts it too.
  */
 
+import { statfsSync } from 'node:fs'
 import type { MountSettings } from 'dockerode'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import { hasDockerAnnotation } from '../../../crds/kubernetes/docker-annotations.ts'
@@ -46,6 +47,20 @@ export function sandboxMemoryMounts(pod: Readonly<Pod>): MountSettings[] {
 }
 
 const sandboxMountPath = ({ name }: PodVolume) => `/volumes/${name}`
+
+/** The bytes in each of the pod's volumes in memory, by name. Needs no Docker. */
+export function measureMemoryVolumes(pod: Readonly<Pod>, sandboxPid: number): Map<string, number> {
+  const measure = (volume: PodVolume): number => {
+    try {
+      const { blocks, bfree, bsize } = statfsSync(`/proc/${sandboxPid}/root${sandboxMountPath(volume)}`)
+      return (blocks - bfree) * bsize
+    } catch {
+      // The sandbox has exited, or the agent is not root.
+      return 0
+    }
+  }
+  return new Map((pod.spec.volumes ?? []).filter(isInMemory).map((volume) => [volume.name, measure(volume)]))
+}
 
 /** The volume's path in Docker's mount namespace. */
 export async function memoryPath({ docker }: Engine, pod: Readonly<Pod>, volume: PodVolume): Promise<string> {

@@ -26,6 +26,7 @@ import {
   isReplaced,
   JOURNAL,
   listContainerTargets,
+  listDeletedFiles,
   listPodVolumes,
   listUnitTargets,
   locate,
@@ -77,18 +78,15 @@ export class DiskGuard implements Runnable, DiskWriters {
   /** A hold extends to the pods that replace the writer or share its volume, unless their template has changed. */
   findHold(pod: Readonly<Pod>): PodHold | undefined {
     const { machineName, listCopies, offenders } = this.#options
-    for (const entry of this.#listHeld().filter(({ template }) => template === templateOf({ pod }))) {
-      const { subjectKey, filled } = entry
-      const isWriter = subjectKey === uidOf(pod)
-      if (filled === undefined) {
-        const backoff = isWriter ? offenders.findBackoff(entry) : undefined
-        if (backoff) return { message: backoff.message, restartsAtMs: backoff.untilMs }
-      } else if (isWriter || listPodVolumes(pod, listCopies()).some(({ path }) => path === filled.path)) {
-        const level = this.#gauges.get(filled.levelKey)?.level
-        return { message: level ? describeHold({ pod }, filled, level, machineName) : filled.message }
-      }
+    for (const { subjectKey, template, filled } of this.#listHeld()) {
+      if (filled === undefined || template !== templateOf({ pod })) continue
+      const sharesVolume = listPodVolumes(pod, listCopies()).some(({ path }) => path === filled.path)
+      if (subjectKey !== uidOf(pod) && !sharesVolume) continue
+      const level = this.#gauges.get(filled.levelKey)?.level
+      const message = level ? describeHold({ pod }, filled, level, machineName) : filled.message
+      return { reason: 'DiskExhausted', message }
     }
-    return undefined
+    return offenders.findPodBackoff(pod)
   }
 
   /** Ephemeral storage is always on a disk of the agent or of Docker. */
@@ -172,7 +170,11 @@ export class DiskGuard implements Runnable, DiskWriters {
     const targets = this.#listSuspects().flatMap(({ subject, listPids }) => {
       if ('unit' in subject) return listUnitTargets(subject.unit, listPids(), copies)
       const { pod } = subject
-      return [...listPodVolumes(pod, copies), ...listContainerTargets(pod, workloads.observe(pod), dataDir)]
+      return [
+        ...listPodVolumes(pod, copies),
+        ...listContainerTargets(pod, workloads.observe(pod), dataDir),
+        ...listDeletedFiles(pod, listPids()),
+      ]
     })
     return this.#listUnits().length > 0 ? [...targets, JOURNAL] : targets
   }
@@ -215,7 +217,14 @@ export class DiskGuard implements Runnable, DiskWriters {
     const { level } = gauge
     const isEphemeral = type === 'ephemeral'
     const used = formatDiskAmount(level, gauge.usedBy(location))
-    const offense: Offense = { resource: level.resource, used, action: isEphemeral ? 'Killed' : 'Stopped' }
+    const directory = 'pod' in subject && !isEphemeral ? path : undefined
+    const offense: Offense = {
+      resource: level.resource,
+      claim,
+      directory,
+      used,
+      action: isEphemeral ? 'Killed' : 'Stopped',
+    }
     log.warn({ ...offense, object: keyOfSubject(subject), path }, 'a workload was filling a disk')
     // If discarding the pod's files leaves too little room, the machine is full, and another one may serve better.
     const isMachineFull = isEphemeral && level.available + gauge.usedBy(location) < recoveryLevel(level)

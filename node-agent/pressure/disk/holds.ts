@@ -17,9 +17,12 @@ export type FilledLocation = z.output<typeof FilledLocation>
 
 /** Why the machine keeps a pod's containers stopped for now. */
 export interface PodHold {
+  readonly reason: 'DiskExhausted' | 'MemoryExhausted'
   readonly message: string
-  /** Set if the pod has filled its ephemeral storage. That is discarded, and the pod starts again at this time. */
+  /** Absent if it waits for room. */
   readonly restartsAtMs?: number
+  /** Whether its ephemeral storage is deleted. */
+  readonly discards?: boolean
 }
 
 export interface DiskWriters {

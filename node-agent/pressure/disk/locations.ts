@@ -1,5 +1,5 @@
 /** Lists the directories and files that the machine's workloads write to. */
-import { lstatSync, readdirSync, readlinkSync } from 'node:fs'
+import { lstatSync, readdirSync, readlinkSync, type Stats } from 'node:fs'
 import { realpath, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isWithin, serviceDirectories } from '../../../crds/backup/state-directories.ts'
@@ -7,11 +7,12 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { volumeClaimName } from '../../../crds/kubernetes/pod/sources.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
+import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { listPersistentMounts } from '../../../lib/workloads/persistent-mounts.ts'
 import { latestRuns, type ObservedPod } from '../../pods/observed-pod.ts'
 import { containersOf } from '../../pods/plan.ts'
-import { listEphemeralDirectories } from '../../pods/pressure/usage.ts'
+import { findUpperDirectory, listEphemeralDirectories } from '../../pods/pressure/usage.ts'
 import { requireResponsive } from '../../pods/volumes/responsive.ts'
 import type { Subject } from '../subjects.ts'
 import type { FilledLocation } from './holds.ts'
@@ -27,6 +28,8 @@ export interface Target {
   readonly claim?: string | undefined
   /** The link in /proc, through which an open file is reached even if it is deleted or private. */
   readonly descriptor?: string
+  /** The process that has it open, if that is in a container. */
+  readonly containerPid?: number
 }
 
 /** A target that exists. Several workloads may have one with the same key. */
@@ -38,9 +41,11 @@ export interface Location extends Target, Measurable {
 export const JOURNAL: Target = { path: '/var/log/journal', type: 'journal' }
 
 const UNIT_DIRECTORIES = { StateDirectory: '/var/lib', LogsDirectory: '/var/log', CacheDirectory: '/var/cache' }
-/** Per Unit. */
+/** Per workload. */
 const MAX_DESCRIPTORS = 2_000
 const MAX_OPEN_FILES = 200
+/** The kernel appends this to the path of an open file. */
+const DELETED = ' (deleted)'
 const OWNER_WRITE = 0o200
 const STAT_MS = 2_000
 
@@ -78,6 +83,14 @@ export function listContainerTargets(pod: Readonly<Pod>, observed: ObservedPod, 
   ]
 }
 
+/** Such as temporary files. No directory shows them, and they are freed when the pod's processes exit. */
+export function listDeletedFiles(pod: Readonly<Pod>, pids: readonly number[]): Target[] {
+  return [...listWrittenFiles(pids, (path) => path.endsWith(DELETED))].map(([path, descriptor]) => {
+    const containerPid = Number(descriptor.split('/')[2])
+    return { path, type: 'ephemeral', subject: { pod }, descriptor, containerPid }
+  })
+}
+
 /** A Unit may write anywhere, so the files that its processes have open count too. */
 export function listUnitTargets(unit: Readonly<Unit>, pids: readonly number[], copies: readonly Copy[]): Target[] {
   const subject = { unit }
@@ -93,7 +106,7 @@ export function listUnitTargets(unit: Readonly<Unit>, pids: readonly number[], c
 }
 
 /** Descriptors by path. */
-function listWrittenFiles(pids: readonly number[]): Map<string, string> {
+function listWrittenFiles(pids: readonly number[], isWanted = (_path: string): boolean => true): Map<string, string> {
   const files = new Map<string, string>()
   let budget = MAX_DESCRIPTORS
   for (const pid of pids) {
@@ -103,7 +116,8 @@ function listWrittenFiles(pids: readonly number[]): Map<string, string> {
     for (const name of names) {
       const descriptor = `/proc/${pid}/fd/${name}`
       const path = unlessGone(() => readlinkSync(descriptor))
-      if (!path?.startsWith('/') || path.startsWith('/dev/') || files.size >= MAX_OPEN_FILES) continue
+      if (!path?.startsWith('/') || path.startsWith('/dev/') || !isWanted(path) || files.size >= MAX_OPEN_FILES)
+        continue
       if ((unlessGone(() => lstatSync(descriptor).mode) ?? 0) & OWNER_WRITE) files.set(path, descriptor)
     }
   }
@@ -126,27 +140,37 @@ function unlessGone<T>(read: () => T): T | undefined {
 export async function locate(targets: readonly Target[], hostDirectories: readonly string[]): Promise<Location[]> {
   const attempts = targets.map((target) => withDeadline(undefined, STAT_MS, () => inspect(target)).catch(() => []))
   const locations = (await Promise.all(attempts)).flat()
-  const owned = locations.filter(({ type }) => type !== 'file' && type !== 'hostPath').map(({ realPath }) => realPath)
+  // The path of a file in a container means nothing on the host.
+  const onHost = locations.filter(({ containerPid }) => containerPid === undefined)
+  const owned = onHost.filter(({ type }) => type !== 'file' && type !== 'hostPath').map(({ realPath }) => realPath)
   return locations.filter(({ type, realPath }) => {
     if (type === 'hostPath') {
-      const others = locations.filter((other) => other.type !== type || other.realPath !== realPath)
+      const others = onHost.filter((other) => other.type !== type || other.realPath !== realPath)
       const foreign = [...hostDirectories, JOURNAL.path, ...others.map((other) => other.realPath)]
       return !foreign.some((path) => isWithin(path, realPath === '/' ? '' : realPath))
     }
-    return type !== 'file' || realPath.endsWith(' (deleted)') || !owned.some((other) => isWithin(realPath, other))
+    return type !== 'file' || realPath.endsWith(DELETED) || !owned.some((other) => isWithin(realPath, other))
   })
 }
 
 async function inspect(target: Target): Promise<Location[]> {
   const { path, descriptor } = target
-  await requireResponsive(descriptor ? dirname(path) : path)
+  if (target.containerPid === undefined) await requireResponsive(descriptor ? dirname(path) : path)
   const stats = await stat(descriptor ?? path)
   if (!stats.isDirectory() && !stats.isFile()) return []
   const realPath = descriptor ? path : await realpath(path)
   const createdAtMs = stats.birthtimeMs > 0 ? performance.now() - (Date.now() - stats.birthtimeMs) : undefined
   // A file system may give a new directory the inode of a deleted one.
   const key = `${stats.dev} ${stats.ino} ${stats.birthtimeMs}`
-  return [{ ...target, key, device: stats.dev, realPath, createdAtMs }]
+  return [{ ...target, key, device: await findDevice(target, stats), realPath, createdAtMs }]
+}
+
+/** A file in a container's overlay has a device number of its own, and is stored with the writable layer. */
+async function findDevice({ descriptor, containerPid }: Target, { dev }: Stats): Promise<number> {
+  if (descriptor === undefined || containerPid === undefined) return dev
+  const mountId = /^mnt_id:\s+(\d+)$/m.exec(readTextOrEmpty(descriptor.replace('/fd/', '/fdinfo/')))?.[1]
+  const layer = findUpperDirectory(containerPid, mountId)
+  return layer === undefined ? dev : (await stat(layer)).dev
 }
 
 /** Whether a directory with data has been deleted or replaced, as by `flotilla volume reset`. */

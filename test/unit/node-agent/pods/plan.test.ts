@@ -397,7 +397,7 @@ test('the pod is requeued when its backoff expires', () => {
 })
 
 test('a pod that has filled its ephemeral storage loses it once, after it has stopped', () => {
-  const hold = { message: 'killed', restartsAtMs: NOW + 10_000 }
+  const hold = { reason: 'DiskExhausted', message: 'killed', restartsAtMs: NOW + 10_000, discards: true } as const
   const plan = (seen: readonly Seen[]) => planPod({ ...view({ seen }), hold })
   assert.equal(plan([SANDBOX, { name: 'web' }]).steps.map(words), ['stop web0'])
   const stopped = plan([{ state: 'exited' }, ended('web', 137)])
@@ -406,21 +406,24 @@ test('a pod that has filled its ephemeral storage loses it once, after it has st
 })
 
 test('a held pod is stopped without finishing, says why, and starts again when the hold ends', () => {
-  const hold = { message: 'it was filling the disk' }
+  const hold = { reason: 'DiskExhausted', message: 'it was filling the disk' } as const
   const plan = (given: PodView) => planPod(given).steps.map(words)
   assert.equal(plan({ ...view({ seen: [SANDBOX, { name: 'web' }] }), hold }), ['stop web0'])
   assert.equal(plan({ ...view({}), hold }), [])
   const stopped = view({ seen: [{ state: 'exited' }, ended('web', 137)] })
   assert.equal(plan({ ...stopped, hold }), [])
   const { phase, containerStatuses } = computePodStatus({ ...stopped, hold }, { address: '10.0.0.1' })
-  assert.equal([phase, containerStatuses?.[0]?.state], ['Running', { waiting: { reason: 'DiskExhausted', ...hold } }])
+  assert.equal([phase, containerStatuses?.[0]?.state], ['Running', { waiting: hold }])
   assert.equal(plan(stopped), ['make sandbox #1'])
 })
 
 test('the init and debug containers that have finished in a held pod remain terminated', () => {
   const spec = { initContainers: init('setup'), ephemeralContainers: init('debug') } as Partial<Pod['spec']>
   const stopped = view({ spec, seen: [{ state: 'exited' }, ended('setup'), ended('debug'), ended('web')] })
-  const status = computePodStatus({ ...stopped, hold: { message: 'it was filling the disk' } }, { address: '10.0.0.1' })
+  const status = computePodStatus(
+    { ...stopped, hold: { reason: 'DiskExhausted' as const, message: 'it was filling the disk' } },
+    { address: '10.0.0.1' },
+  )
   const lists = [status.initContainerStatuses, status.ephemeralContainerStatuses, status.containerStatuses]
   const states = lists.flatMap((list) => Object.keys(list?.[0]?.state ?? {}))
   assert.equal(states, ['terminated', 'terminated', 'waiting'])
