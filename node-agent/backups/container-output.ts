@@ -6,7 +6,8 @@
 import type { Writable } from 'node:stream'
 import type Docker from 'dockerode'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
-import { killExec, waitForExitCode } from '../server/pods/command.ts'
+import { killCommand } from '../pods/kill-command.ts'
+import { waitForExitCode } from '../server/pods/command.ts'
 import { createDemultiplexer } from '../server/pods/output-frames.ts'
 
 interface Options {
@@ -50,7 +51,7 @@ export async function readCommandOutput(
       signal.throwIfAborted()
     }
   } catch (error) {
-    await killExec(exec, container.id)
+    await killCommand(exec, container.id)
     throw error
   }
   const isComplete = performance.now() - lastRunningMs < DOCKER_DROP_MS

@@ -25,6 +25,7 @@ import {
   watchContainerEvents,
 } from './engine-listing.ts'
 import { awaitProgress, load, pull } from './engine-transfers.ts'
+import { killCommand } from './kill-command.ts'
 import { type ImageHealthCheck, type ImageHealthConfig, parseImageHealthCheck } from './probes/health-check.ts'
 import { type ContainerSize, updateSettings } from './sandbox/resources.ts'
 import { SANDBOX_IMAGE, sandboxImage, withUniqueLayer } from './sandbox-image.ts'
@@ -299,10 +300,7 @@ async function execInContainer(
     .exec({ Cmd: words, AttachStdout: true, AttachStderr: true, AttachStdin: false, abortSignal: signal })
     .finally(() => signal.aborted || onAnswer?.())
   const stream = await exec.start({ hijack: true, stdin: false })
-  const end = () =>
-    void kill(exec)
-      .catch(() => undefined)
-      .finally(() => stream.destroy())
+  const end = () => void killCommand(exec, id).finally(() => stream.destroy())
   if (signal.aborted) end()
   signal.addEventListener('abort', end, { once: true })
   const chunks: Buffer[] = []
@@ -335,12 +333,6 @@ async function readOutput(docker: Dockerode, id: string, lines: number): Promise
     at = end
   }
   return Buffer.concat(pieces).toString()
-}
-
-/** Docker has no API to stop an exec, so the agent kills the process itself. */
-async function kill(exec: Dockerode.Exec): Promise<void> {
-  const { Running, Pid } = await exec.inspect()
-  if (Running && Pid > 0) process.kill(Pid, 'SIGKILL')
 }
 
 async function inspectImage(docker: Dockerode, reference: string): Promise<ImageInfo | undefined> {

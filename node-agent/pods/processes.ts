@@ -11,14 +11,35 @@ export type ProcessTable = ReadonlyMap<string, readonly number[]>
 const KILL_TIMEOUT_MS = 5_000
 const POLL_MS = 250
 /** Positions in /proc/PID/stat, counted from the field after the command. */
-const STAT = { state: 0, threads: 17, startTime: 19 } as const
+const STAT = { state: 0, parent: 1, session: 3, threads: 17, startTime: 19 } as const
 
-/** In clock ticks since the boot; undefined if the process has exited. Reading `cmdline` could block on a hung disk. */
-export function readStartTime(pid: number): number | undefined {
+export interface ProcessStat {
+  readonly pid: number
+  readonly parent: number
+  readonly session: number
+  /** In clock ticks since the boot. */
+  readonly startTime: number
+  readonly isZombie: boolean
+}
+
+/** Undefined if the process does not exist. Reading `cmdline` could block on a hung disk. */
+export function readProcessStat(pid: number): ProcessStat | undefined {
   const stat = readTextOrEmpty(`/proc/${pid}/stat`)
+  if (stat === '') return undefined
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-  const isZombie = fields[STAT.state] === 'Z' && Number(fields[STAT.threads]) <= 1
-  return stat === '' || isZombie ? undefined : Number(fields[STAT.startTime])
+  return {
+    pid,
+    parent: Number(fields[STAT.parent]),
+    session: Number(fields[STAT.session]),
+    startTime: Number(fields[STAT.startTime]),
+    isZombie: fields[STAT.state] === 'Z' && Number(fields[STAT.threads]) <= 1,
+  }
+}
+
+/** In clock ticks since the boot; undefined if the process has exited. */
+export function readStartTime(pid: number): number | undefined {
+  const stat = readProcessStat(pid)
+  return stat?.isZombie ? undefined : stat?.startTime
 }
 
 /** Whether Docker reports a main process for the container that has in fact exited. */

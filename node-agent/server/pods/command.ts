@@ -146,8 +146,8 @@ async function resize(
   await retry(() => what.resize({ h: rows, w: columns }), options).catch(() => undefined)
 }
 
-/** Docker has no API to stop an exec, and would leave it running after the client disconnects. */
-export async function killExec(exec: Dockerode.Exec, containerId: string): Promise<void> {
+/** Docker would leave the command running after the client disconnects. Its background jobs may continue. */
+async function killExec(exec: Dockerode.Exec, containerId: string): Promise<void> {
   try {
     const { Running, Pid } = await exec.inspect()
     // The PID may have been reused.

@@ -1,6 +1,7 @@
-import { Readable } from 'node:stream'
+import { PassThrough, Readable } from 'node:stream'
 import * as assert from 'uvu/assert'
 import { DeadlineError } from '../../../lib/time/deadline.ts'
+import { readCommandOutput } from '../../../node-agent/backups/container-output.ts'
 import { EngineUnavailableError, LABEL, openEngine } from '../../../node-agent/pods/engine.ts'
 import { SANDBOX_IMAGE } from '../../../node-agent/pods/sandbox-image.ts'
 import { BUSYBOX, type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
@@ -77,6 +78,52 @@ test('a command in a container gives its output and its exit code', async () => 
   assert.is(long.output.length, 10_240)
   const late = await engine.run(id, ['sleep', '100'], 100).catch((caught) => caught)
   assert.instance(late, DeadlineError)
+})
+
+/** PID 1 reaps nothing, so a process that is killed after its parent would remain as a zombie. */
+async function startWithOwnProcesses(name: string) {
+  const { engine } = dockerd
+  const id = await engine.create(shell(name, 'setsid sleep 1001 & exec sleep 1000'))
+  await engine.start(id)
+  await engine.run(id, ['sh', '-c', 'sleep 1002 >/dev/null 2>&1 &'], 20_000)
+  const list = async (): Promise<string[]> => {
+    const { output } = await engine.run(id, ['ps', '-o', 'args'], 20_000)
+    return output.split('\n').filter((line) => line.includes('sleep'))
+  }
+  /** Cancels `run` once it has started `sleep 7777`, and waits until only the container's own processes remain. */
+  const expectNoLeak = async (run: (signal: AbortSignal) => Promise<unknown>, ignoresZombies = false) => {
+    const stop = new AbortController()
+    const outcome = run(stop.signal).catch((error) => error)
+    await until(async () => (await list()).includes('sleep 7777'), { what: 'the child', timeoutMs: 20_000 })
+    stop.abort()
+    assert.instance(await outcome, Error)
+    const isClean = async (): Promise<boolean> => {
+      const remaining = (await list()).filter((line) => !(ignoresZombies && line.startsWith('[')))
+      return remaining.toSorted().join() === 'sleep 1000,sleep 1001,sleep 1002'
+    }
+    await until(isClean, { what: "only the container's own processes", timeoutMs: 10_000 })
+  }
+  return { id, expectNoLeak }
+}
+
+const LEAKS: readonly (readonly [title: string, script: string, leavesZombie: boolean])[] = [
+  ['a child', 'sleep 7777; true', false],
+  ['a nested pipeline', 'sh -c "sleep 7777 | sleep 7778; true"; true', false],
+  ['a child in another session', 'setsid sleep 7777; true', false],
+  ['an orphan', '(sleep 7777 &); sleep 7778; true', true],
+  ['a loop', 'while true; do sleep 7777; done', true],
+]
+for (const [index, [title, script, leavesZombie]] of LEAKS.entries())
+  test(`a command that is given up is killed with ${title}, and spares the container's processes`, async () => {
+    const { id, expectNoLeak } = await startWithOwnProcesses(`leaks-${index}`)
+    await expectNoLeak((signal) => dockerd.engine.run(id, ['sh', '-c', script], 60_000, signal), leavesZombie)
+  })
+
+test('a dump command that is given up is killed with its children', async () => {
+  const { id, expectNoLeak } = await startWithOwnProcesses('dumps')
+  const container = dockerd.engine.docker.getContainer(id)
+  const streams = { stdout: new PassThrough(), stderr: new PassThrough() }
+  await expectNoLeak((signal) => readCommandOutput(container, ['sh', '-c', 'sleep 7777; true'], { ...streams, signal }))
 })
 
 test('state changes raise events, but execs do not', async () => {
