@@ -41,6 +41,7 @@ import { SOURCE_RANGES_ADMISSION } from './source-ranges.ts'
 import { INACTIVE_POLICIES_MIGRATION, inactivePolicyAdmission } from './stored-policies.ts'
 import { TEMPLATE_DEFAULTS } from './template-defaults.ts'
 import { transferWarnings } from './transfer-warnings.ts'
+import { UNIT_LIMIT_WARNINGS } from './unit-limits.ts'
 import { unitPortWarnings } from './unit-ports.ts'
 import { unitRestartAdmission } from './unit-restart.ts'
 import { UNIT_STATE_ADMISSION } from './unit-state.ts'
@@ -92,6 +93,7 @@ export async function startAdmission(
     formerNamespaceAdmission(context),
     discardAdmission(registry),
     unitPortWarnings(registry),
+    UNIT_LIMIT_WARNINGS,
     replicaBackupAdmission(registry),
     replicaTransferAdmission(registry),
     replacedDataAdmission(context),

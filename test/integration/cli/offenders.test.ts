@@ -114,6 +114,26 @@ test('where the command would fail or be undone, the advice names the file to ch
   assert.match(await readAdvice(pod), 'in its manifest, and then delete and apply it')
 })
 
+test('a limit that does not reach the container of "docker run" gets a warning', async () => {
+  const all = ['--cpus 0.5', '--memory 256m', '--pids-limit 50']
+  const cases: readonly (readonly [command: string, missing: readonly string[]])[] = [
+    ['/usr/bin/docker run --rm --name leak busybox sleep 1000', all],
+    ['/usr/bin/docker run --rm memcached -m 64', all],
+    [`/bin/sh -c 'exec docker container run -it --memory=1g busybox'`, ['--cpus 0.5', '--pids-limit 50']],
+    ['/usr/bin/docker run --rm -e "A=b c" \\\n -m 1g --cpus 1 --pids-limit=9 busybox', []],
+    ['/usr/bin/docker logs -f run', []],
+  ]
+  for (const [index, [command, missing]] of cases.entries()) {
+    const name = `docker-${index}.service`
+    await create(Unit, serviceUnit(name, `ExecStart=${command}`))
+    const { code, stderr } = await run(`flotilla set limits ${name} --memory 256Mi --cpu 500m --tasks 50`)
+    assert.is(code, 0, stderr)
+    if (missing.length === 0) assert.is(stderr, '', command)
+    else assert.match(stderr, `use "docker run ${missing.join(' ')}"`, `${command}: ${stderr}`)
+    assert.is((await run(`flotilla set failover ${name} none`)).stderr.includes('docker run'), false)
+  }
+})
+
 test('bad limits are rejected with their cause', async () => {
   await create(Deployment, deployment('strict', podSpec('true', { resources: { requests: { memory: '1Gi' } } })))
   await create(Unit, serviceUnit('strict.service', SLEEP))
