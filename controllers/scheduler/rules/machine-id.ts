@@ -14,13 +14,15 @@ export const machineId = createRule({
   requiredDuringExecution: true,
   isHardToResolve: true,
   constraint: ({ xFleet, placement }) => mergeUnique([xFleet.machineId, placement.machineID].filter((id) => id)),
-  filter: (ids) =>
+  filter: (ids, _request, cluster) =>
     ids && {
       rejects: (host) => !ids.every((id = '') => hasMachineId(host, id)),
       explain: (host) => {
         const constraint = ids.find((id = '') => !hasMachineId(host, id)) ?? ''
-        const own = host.machine.status?.machineID
-        return { reason: `not machine ${constraint}`, fix: `set ${own ? `MachineID=${own}` : 'another MachineID'}` }
+        const named = cluster.getHost(constraint)
+        const reason = named ? `MachineID=${constraint} is a machine's name, not its ID` : `not machine ${constraint}`
+        const suggested = (named ?? host).machine.status?.machineID
+        return { reason, fix: `set ${suggested ? `MachineID=${suggested}` : 'another MachineID'}` }
       },
     },
   cacheHints: {

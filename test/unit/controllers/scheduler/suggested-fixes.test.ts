@@ -57,6 +57,15 @@ for (const [title, requesting, others, fix] of FIXES)
     )
   })
 
+test("a machine's name in MachineID is explained, and the fix is that machine's ID", () => {
+  const requesting = file('a.service', 'MachineID=m2')
+  const found = diagnose(requesting, { machines: [east, host('m2')], units: [requesting], now: new Date() })
+  assert.equal(
+    found?.smallest?.refusals.map(({ reason, fix }) => [reason, fix]),
+    [["MachineID=m2 is a machine's name, not its ID", 'set MachineID=m2m2m2m20123']],
+  )
+})
+
 test('the suggested change is the smallest one and is sufficient', () => {
   const requesting = file('a.service', 'MachineMetadata=disk=nvme')
   const cordoned = host('m2', { region: 'west' }, { unschedulable: true })
