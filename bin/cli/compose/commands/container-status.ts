@@ -23,8 +23,10 @@ export function describeStatus(container: ServiceContainer, now: Date): string {
       return withDetail(`Up ${age(since, now)}`, describeHealth(container, now).replace('starting', 'health: starting'))
     case 'starting':
       return withDetail('Starting', pod && describeWait(pod))
-    case 'restarting':
-      return `Restarting ${exit}`
+    case 'restarting': {
+      const reason = pod?.status?.containerStatuses?.[0]?.state?.waiting?.reason
+      return reason === 'DiskExhausted' ? 'Waiting for disk space' : `Restarting ${exit}`
+    }
     case 'exited':
       return container.isRestored ? 'Not run since the rollback' : `Exited ${exit}`
     case 'stopping':

@@ -25,6 +25,18 @@ test('a restored Job does not claim to have exited with 0', () => {
   assert.equal(shown, ['Not run since the rollback'])
 })
 
+test('a container that was stopped for filling a disk is shown as waiting, and keeps its state', () => {
+  const workload = { apiVersion: 'batch/v1', kind: 'Job', metadata: { name: 'web', uid: 'job' }, spec: {} }
+  const metadata = { name: 'web-1', uid: 'pod', ownerReferences: [{ uid: 'job', controller: true }] }
+  const statuses = { DiskExhausted: 'Waiting for disk space', CrashLoopBackOff: 'Restarting (137)' }
+  for (const [reason, expected] of Object.entries(statuses)) {
+    const containerStatuses = [{ state: { waiting: { reason } }, lastState: { terminated: { exitCode: 137 } } }]
+    const pods = [{ metadata, spec: { containers: [] }, status: { phase: 'Running', containerStatuses } }] as never
+    const shown = listContainers(workload, pods).map((each) => [each.state, describeStatus(each, new Date())])
+    assert.equal(shown, [['restarting', expected]])
+  }
+})
+
 test('a container that crashed has started, but not one whose command could not be run', () => {
   const workload = { apiVersion: 'batch/v1', kind: 'Job', metadata: { name: 'web', uid: 'job' }, spec: {} }
   const metadata = { name: 'web-1', uid: 'pod', ownerReferences: [{ uid: 'job', controller: true }] }
