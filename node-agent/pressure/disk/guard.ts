@@ -2,7 +2,6 @@
  * Stops the pod or Unit that is filling a disk. It stays on the machine, so that it cannot fill the next one. It starts
  * again when there is room, or, if it has filled its ephemeral storage, without that storage after a backoff.
  */
-import { dirname } from 'node:path'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
@@ -14,22 +13,24 @@ import { isPersistent } from '../../../lib/workloads/persistent-mounts.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { findRetryLimit } from '../../../lib/workloads/restart-policy.ts'
 import { uidOf } from '../../bound-objects.ts'
-import { keyOfLevel } from '../../pods/pressure/levels.ts'
+import { type DiskLevel, keyOfLevel } from '../../pods/pressure/levels.ts'
 import { MONITOR_INTERVAL_MS, type PressureMonitor } from '../../pods/pressure/monitor.ts'
 import { isCritical, pressureMessage } from '../../pods/pressure/policy.ts'
 import type { Entry, Offense } from '../offenders.ts'
 import { keyOfSubject, type Subject, templateOf } from '../subjects.ts'
 import type { GuardTools } from '../workloads.ts'
 import { Gauge } from './gauge.ts'
-import type { DiskWriters, FilledLocation, PodHold } from './holds.ts'
+import type { DiskWriters, PodHold } from './holds.ts'
 import {
-  isReplaced,
+  directoryOf,
+  findFilledDevice,
   JOURNAL,
   listContainerTargets,
   listDeletedFiles,
   listPodVolumes,
   listUnitTargets,
   locate,
+  mountsFilled,
   type Target,
 } from './locations.ts'
 import { describeHold, formatDiskAmount } from './messages.ts'
@@ -58,6 +59,8 @@ export class DiskGuard implements Runnable, DiskWriters {
   readonly #gauges = new Map<string, Gauge>()
   /** The writers that are stopping, by the key of the subject. */
   readonly #stopping = new Map<string, { readonly writer: Writer; readonly gauge: Gauge }>()
+  /** The disks on which the stopped writers wait for room, by the path that each has filled. */
+  #awaited: ReadonlyMap<string, DiskLevel> = new Map()
   /** A directory on each disk that the workloads write to. */
   #directories: readonly string[] = []
   #journalUnit: string | undefined
@@ -77,12 +80,11 @@ export class DiskGuard implements Runnable, DiskWriters {
 
   /** A hold extends to the pods that replace the writer or share its volume, unless their template has changed. */
   findHold(pod: Readonly<Pod>): PodHold | undefined {
-    const { machineName, listCopies, offenders } = this.#options
+    const { machineName, offenders } = this.#options
     for (const { subjectKey, template, filled } of this.#listHeld()) {
       if (filled === undefined || template !== templateOf({ pod })) continue
-      const sharesVolume = listPodVolumes(pod, listCopies()).some(({ path }) => path === filled.path)
-      if (subjectKey !== uidOf(pod) && !sharesVolume) continue
-      const level = this.#gauges.get(filled.levelKey)?.level
+      if (subjectKey !== uidOf(pod) && !mountsFilled(pod, filled)) continue
+      const level = this.#awaited.get(filled.path)
       const message = level ? describeHold({ pod }, filled, level, machineName) : filled.message
       return { reason: 'DiskExhausted', message }
     }
@@ -91,9 +93,7 @@ export class DiskGuard implements Runnable, DiskWriters {
 
   /** Ephemeral storage is always on a disk of the agent or of Docker. */
   hasHolds(devices: readonly (number | undefined)[]): boolean {
-    const isOnDevice = ({ levelKey }: FilledLocation): boolean =>
-      devices.includes(this.#gauges.get(levelKey)?.level.device)
-    return this.#listHeld().some(({ filled }) => filled === undefined || isOnDevice(filled))
+    return this.#listHeld().some(({ filled }) => !filled || devices.includes(this.#awaited.get(filled.path)?.device))
   }
 
   subscribe(onChange: () => void): () => void {
@@ -213,7 +213,7 @@ export class DiskGuard implements Runnable, DiskWriters {
   #stop(writer: Writer, gauge: Gauge): void {
     const { machineName, workloads, offenders, log } = this.#options
     const { subject, location } = writer
-    const { type, path, claim, key } = location
+    const { type, path, claim, identity } = location
     const { level } = gauge
     const isEphemeral = type === 'ephemeral'
     const used = formatDiskAmount(level, gauge.usedBy(location))
@@ -236,7 +236,8 @@ export class DiskGuard implements Runnable, DiskWriters {
     if (isEphemeral) offenders.report(subject, offense)
     else {
       const message = describeHold(subject, location, level, machineName)
-      offenders.report(subject, offense, { type, path, claim, key, levelKey: keyOfLevel(level), message })
+      offenders.report(subject, offense, { type, path, claim, identity, message })
+      this.#awaited = new Map([...this.#awaited, [path, level]])
     }
     this.#stopping.set(keyOfSubject(subject), { writer, gauge })
   }
@@ -254,16 +255,19 @@ export class DiskGuard implements Runnable, DiskWriters {
   /** Stopping a writer may itself free the space, if that was a deleted file. So the backoff applies too. */
   async #releaseWriters(): Promise<void> {
     const { offenders } = this.#options
+    const awaited = new Map<string, DiskLevel>()
     for (const entry of this.#listHeld()) {
-      if (entry.filled === undefined) continue
-      // A disk that has no level is gone, or does not respond. A writer that keeps writing is stopped again.
-      const level = this.#gauges.get(entry.filled.levelKey)?.level
-      const hasRoom = level === undefined || level.available >= recoveryLevel(level)
-      if ((hasRoom && !offenders.findBackoff(entry)) || (await isReplaced(entry.filled))) offenders.release(entry)
+      const { filled, offender } = entry
+      if (filled === undefined) continue
+      const device = await findFilledDevice(filled)
+      const levels = Array.from(this.#gauges.values(), ({ level }) => level)
+      const level = levels.find((each) => each.device === device && each.resource === offender.resource)
+      // A disk that responds and has no level has no threshold any more.
+      const hasRoom = level ? level.available >= recoveryLevel(level) : device !== undefined
+      const hasNewData = device === 'Replaced' && filled.type !== 'file'
+      if (hasNewData || (hasRoom && !offenders.findBackoff(entry))) offenders.release(entry)
+      else if (level) awaited.set(filled.path, level)
     }
+    this.#awaited = awaited
   }
-}
-
-function directoryOf({ type, path }: FilledLocation): string {
-  return type === 'file' ? dirname(path) : path
 }

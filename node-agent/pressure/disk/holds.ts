@@ -7,10 +7,8 @@ export const FilledLocation = z.object({
   type: z.enum(['data', 'ephemeral', 'hostPath', 'file', 'journal']),
   path: z.string(),
   claim: z.string().optional(),
-  /** Changes when the directory is replaced. */
-  key: z.string(),
-  /** See `keyOfLevel`. */
-  levelKey: z.string(),
+  /** Changes when the directory is replaced. It has no device number, because that may change with a boot. */
+  identity: z.string(),
   message: z.string(),
 })
 export type FilledLocation = z.output<typeof FilledLocation>

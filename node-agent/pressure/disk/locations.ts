@@ -11,7 +11,7 @@ import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { listPersistentMounts } from '../../../lib/workloads/persistent-mounts.ts'
 import { latestRuns, type ObservedPod } from '../../pods/observed-pod.ts'
-import { containersOf } from '../../pods/plan.ts'
+import { containersOf, type PodVolume } from '../../pods/plan.ts'
 import { findUpperDirectory, listEphemeralDirectories } from '../../pods/pressure/usage.ts'
 import { requireResponsive } from '../../pods/volumes/responsive.ts'
 import type { Subject } from '../subjects.ts'
@@ -35,6 +35,8 @@ export interface Target {
 /** A target that exists. Several workloads may have one with the same key. */
 export interface Location extends Target, Measurable {
   readonly device: number
+  /** Unique on its device. */
+  readonly identity: string
   readonly realPath: string
 }
 
@@ -54,12 +56,15 @@ function listCopyPaths(copies: readonly Copy[], isOwner: (owner: Copy['spec']['o
   return inUse.flatMap(({ status }) => status?.report?.paths ?? [])
 }
 
-/** The claims and host paths that the pod mounts writable. */
-export function listPodVolumes(pod: Readonly<Pod>, copies: readonly Copy[]): Target[] {
+function listWrittenVolumes(pod: Readonly<Pod>): PodVolume[] {
   const { volumes = [] } = pod.spec
   const mounts = containersOf(pod.spec).flatMap((container) => listPersistentMounts(container, volumes))
-  const written = volumes.filter((volume) => mounts.some(({ name }) => name === volume.name))
-  return written.flatMap((volume): Target[] => {
+  return volumes.filter((volume) => mounts.some(({ name }) => name === volume.name))
+}
+
+/** The claims and host paths that the pod mounts writable. */
+export function listPodVolumes(pod: Readonly<Pod>, copies: readonly Copy[]): Target[] {
+  return listWrittenVolumes(pod).flatMap((volume): Target[] => {
     if (volume.hostPath) return [{ path: volume.hostPath.path, type: 'hostPath', subject: { pod } }]
     const claim = volumeClaimName(pod.metadata.name, volume)
     if (claim === undefined) return []
@@ -161,8 +166,9 @@ async function inspect(target: Target): Promise<Location[]> {
   const realPath = descriptor ? path : await realpath(path)
   const createdAtMs = stats.birthtimeMs > 0 ? performance.now() - (Date.now() - stats.birthtimeMs) : undefined
   // A file system may give a new directory the inode of a deleted one.
-  const key = `${stats.dev} ${stats.ino} ${stats.birthtimeMs}`
-  return [{ ...target, key, device: await findDevice(target, stats), realPath, createdAtMs }]
+  const identity = `${stats.ino} ${stats.birthtimeMs}`
+  const key = `${stats.dev} ${identity}`
+  return [{ ...target, key, identity, device: await findDevice(target, stats), realPath, createdAtMs }]
 }
 
 /** A file in a container's overlay has a device number of its own, and is stored with the writable layer. */
@@ -173,13 +179,27 @@ async function findDevice({ descriptor, containerPid }: Target, { dev }: Stats):
   return layer === undefined ? dev : (await stat(layer)).dev
 }
 
-/** Whether a directory with data has been deleted or replaced, as by `flotilla volume reset`. */
-export async function isReplaced(location: FilledLocation): Promise<boolean> {
-  if (location.type === 'file') return false
+/** A file may be deleted while it is open, so its directory stands for its disk. */
+export function directoryOf({ type, path }: FilledLocation): string {
+  return type === 'file' ? dirname(path) : path
+}
+
+/**
+ * The device on which a stopped writer waits for room. `Replaced` if its directory is gone or new, as after
+ * `flotilla volume reset`. Undefined if the disk does not respond.
+ */
+export async function findFilledDevice(filled: FilledLocation): Promise<number | 'Replaced' | undefined> {
   try {
-    const [current] = await withDeadline(undefined, STAT_MS, () => inspect(location))
-    return current?.key !== location.key
+    const [current] = await withDeadline(undefined, STAT_MS, () => inspect({ type: 'data', path: directoryOf(filled) }))
+    return filled.type === 'file' || current?.identity === filled.identity ? current?.device : 'Replaced'
   } catch (error) {
-    return (error as NodeJS.ErrnoException).code === 'ENOENT'
+    return (error as NodeJS.ErrnoException).code === 'ENOENT' ? 'Replaced' : undefined
   }
+}
+
+/** Judged by the pod's spec alone, because after a boot, the pod may be known before the paths of its claims. */
+export function mountsFilled(pod: Readonly<Pod>, { claim, path }: FilledLocation): boolean {
+  const isFilled = (volume: PodVolume): boolean =>
+    claim === undefined ? volume.hostPath?.path === path : volumeClaimName(pod.metadata.name, volume) === claim
+  return listWrittenVolumes(pod).some(isFilled)
 }
