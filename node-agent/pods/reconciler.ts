@@ -142,7 +142,12 @@ async function withEngine(
     each?.subscribe(loop.wake),
   )
   const observed = () => rounds.observed
-  options.onPodControl?.({ list: pods.listAllocated, observed, evict: tools.evict })
+  options.onPodControl?.({
+    list: pods.listAllocated,
+    observed,
+    evict: tools.evict,
+    listKeptVolumes: files.listKeptVolumes,
+  })
   const following = Promise.all([
     watchDocker(engine, loop.wake, leaving.signal),
     images.run(leaving.signal),

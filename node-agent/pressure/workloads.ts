@@ -10,7 +10,7 @@ import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { tryKill } from '../../lib/os/signals.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { EngineContainer } from '../pods/engine.ts'
-import { emptyObservedPod, isRunning, type ObservedPod } from '../pods/observed-pod.ts'
+import { emptyObservedPod, isRunning, latestRuns, type ObservedPod } from '../pods/observed-pod.ts'
 import { isInMemory } from '../pods/plan.ts'
 import { type Eviction, isCritical } from '../pods/pressure/policy.ts'
 import { type Cgroups, findContainerGroup, type Group, openCgroups } from '../stats/cgroups.ts'
@@ -26,6 +26,7 @@ export interface PodControl {
   list(): readonly Readonly<Pod>[]
   observed(): ReadonlyMap<string, ObservedPod>
   evict(eviction: Eviction): void
+  listKeptVolumes(uid: string): string[]
 }
 
 /** A container, or the processes of a Unit. */
@@ -99,6 +100,12 @@ export class Workloads {
 
   observe(pod: Readonly<Pod>): ObservedPod {
     return this.#sources.pods()?.observed().get(uidOf(pod)) ?? emptyObservedPod(uidOf(pod))
+  }
+
+  /** The directories of the `VOLUME` paths that the pod does not mount. */
+  listImageVolumes(pod: Readonly<Pod>): string[] {
+    const anonymous = latestRuns(this.observe(pod)).flatMap(({ anonymousVolumes = [] }) => anonymousVolumes)
+    return [...anonymous.map(({ source }) => source), ...(this.#sources.pods()?.listKeptVolumes(uidOf(pod)) ?? [])]
   }
 
   evict(pod: Readonly<Pod>, message: string): void {

@@ -1,4 +1,4 @@
-// extended, deadline: 700 s
+// extended, deadline: 800 s
 /** Writers fill the small disk of a machine, beside a database that has more data than they do and writes a little. */
 
 import { writeFileSync } from 'node:fs'
@@ -72,12 +72,12 @@ function writeOnce(directory: string, write: string): string {
 
 const UPLOAD = 'fallocate -l 20M $(mktemp blob.XXXXXX)'
 
-async function deploy(name: string, script: string, hasClaim: boolean): Promise<void> {
+async function deploy(name: string, script: string, hasClaim: boolean, image = IMAGE): Promise<void> {
   const storage = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } }
   const claim = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name }, spec: storage }
   const volumes = [{ name: 'data', ...(hasClaim ? { persistentVolumeClaim: { claimName: name } } : { emptyDir: {} }) }]
   const volumeMounts = [{ name: 'data', mountPath: '/data' }]
-  const containers = [{ name: 'c', image: IMAGE, command: ['sh', '-c', script], volumeMounts }]
+  const containers = [{ name: 'c', image, command: ['sh', '-c', script], volumeMounts }]
   const template = { metadata: { labels: { app: name } }, spec: { containers, volumes } }
   const spec = { selector: { matchLabels: { app: name } }, template }
   const deployment = { apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name }, spec }
@@ -258,6 +258,22 @@ for (const [place, directory] of Object.entries({ 'writable layer': '/tmp', empt
     await waitForPressure('False')
     assert.equal(await listBystanders(), bystanders)
   })
+
+step(
+  "a pod that fills its image's VOLUME after a restart is stopped, until the advised command frees space",
+  async () => {
+    await onMachine(`docker commit --change 'VOLUME /store' $(docker create ${IMAGE} true) bars/store:1`)
+    await deploy('store', `mkdir /store/first && exit 1; ${writeOnce('/store', UPLOAD)}`, false, 'bars/store:1')
+    const hold = findHold(await waitForPod('store', findHold)) ?? ''
+    const [, directory] = /rm -r (\S+flotilla-files\S+)\/FILE/.exec(hold) ?? []
+    assert.ok(directory, hold)
+    await onMachine(`rm ${directory}/blob*`)
+    await waitForPod('store', isReady)
+    await kubectl('delete', 'deployment/store', '--cascade=foreground')
+    await waitForPressure('False')
+    assert.equal(await listBystanders(), bystanders)
+  },
+)
 
 step('a pod that fills a deleted file is restarted and named', async () => {
   const grow = 'size=$((size + 20)); fallocate -l "$size"M /proc/self/fd/3'

@@ -24,7 +24,7 @@ import { collect } from './handover.ts'
 import { type CountEndpoints, listKeys } from './keys.ts'
 import { leaveBehind, listLeftBehind, wasDisplaced } from './left-behind.ts'
 import { attach, prepare, track } from './runs.ts'
-import { type FilesRecord, type FilesStore, openFilesStore } from './store.ts'
+import { type FilesRecord, type FilesStore, openFilesStore, volumeDirectory } from './store.ts'
 import type { SuccessionHost } from './succession.ts'
 import { findUnmountedDataMessage, noteUnmountedData } from './unmounted.ts'
 
@@ -61,6 +61,8 @@ export interface FileKeeper {
   detach(id: string, options?: { readonly discardsLayer: boolean }): Promise<void>
   /** Call it once the pod has no containers. */
   release(uid: string): Promise<void>
+  /** The directories in which the pod's `VOLUME` paths are stored once its containers have restarted. */
+  listKeptVolumes(uid: string): string[]
   /** Erases unused files now, if their disk is filling up. */
   reclaim(): Promise<void>
   /** The message of the pod's condition: '' for none, and undefined until the pod has been examined. */
@@ -223,6 +225,10 @@ function createKeeper(state: State, options: FilesOptions, engine: Engine, signa
       const release = async (record: FilesRecord) => markReleased(await collect(record, host), findPod(uid), store)
       for (const record of store.list().filter(isUsed))
         await update(record, store, (current) => isUsed(current) && release(current))
+    },
+    listKeptVolumes: (uid) => {
+      const records = store.list().filter(({ podUid }) => podUid === uid)
+      return records.flatMap((record) => record.volumes.map(({ path }) => volumeDirectory(record, path)))
     },
     reclaim: async () => void (await expire(state, options, signal)),
     unmountedData: (uid) => state.messages.get(uid),

@@ -172,7 +172,7 @@ export class DiskGuard implements Runnable, DiskWriters {
       const { pod } = subject
       return [
         ...listPodVolumes(pod, copies),
-        ...listContainerTargets(pod, workloads.observe(pod), dataDir),
+        ...listContainerTargets(pod, workloads, dataDir),
         ...listDeletedFiles(pod, listPids()),
       ]
     })

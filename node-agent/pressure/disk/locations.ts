@@ -10,11 +10,12 @@ import type { Copy } from '../../../lib/data-copies/copies.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { listPersistentMounts } from '../../../lib/workloads/persistent-mounts.ts'
-import { latestRuns, type ObservedPod } from '../../pods/observed-pod.ts'
+import { latestRuns } from '../../pods/observed-pod.ts'
 import { containersOf, type PodVolume } from '../../pods/plan.ts'
 import { findUpperDirectory, listEphemeralDirectories } from '../../pods/pressure/usage.ts'
 import { requireResponsive } from '../../pods/volumes/responsive.ts'
 import type { Subject } from '../subjects.ts'
+import type { Workloads } from '../workloads.ts'
 import type { FilledLocation } from './holds.ts'
 import type { Measurable } from './policy.ts'
 
@@ -76,14 +77,14 @@ export function listPodVolumes(pod: Readonly<Pod>, copies: readonly Copy[]): Tar
   })
 }
 
-/** The pod's ephemeral storage, and the volumes that Docker has created for its images. */
-export function listContainerTargets(pod: Readonly<Pod>, observed: ObservedPod, dataDir: string): Target[] {
+/** The pod's ephemeral storage, and its images' volumes. */
+export function listContainerTargets(pod: Readonly<Pod>, workloads: Workloads, dataDir: string): Target[] {
   const subject = { pod }
-  const volumes = latestRuns(observed).flatMap(({ anonymousVolumes = [] }) => anonymousVolumes)
+  const observed = workloads.observe(pod)
   const logs = latestRuns(observed).flatMap(({ logPath }) => (logPath ? dirname(logPath) : []))
   const ephemeral = [...listEphemeralDirectories(pod, observed, dataDir), ...logs]
   return [
-    ...volumes.map(({ source }): Target => ({ path: source, type: 'data', subject })),
+    ...workloads.listImageVolumes(pod).map((path): Target => ({ path, type: 'data', subject })),
     ...ephemeral.map((path): Target => ({ path, type: 'ephemeral', subject })),
   ]
 }

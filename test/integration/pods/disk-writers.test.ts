@@ -36,7 +36,12 @@ test('the growing claim is held and named on a disk of its own, also after a res
   const [db, uploads] = [podWithClaim('db-1', 'db'), podWithClaim('uploads-1', 'uploads')]
   const shared = { dataDir: tempDir(), listCopies: () => copies }
   const pressure = await openPressureMonitor({ ...shared, evictionHard: 'nodefs.available<24Mi' })
-  const control = { list: () => [db, uploads], observed: () => new Map(), evict: () => assert.unreachable() }
+  const control = {
+    list: () => [db, uploads],
+    observed: () => new Map(),
+    evict: () => assert.unreachable(),
+    listKeptVolumes: () => [],
+  }
   const workloads = new Workloads({ pods: () => control, units: () => [], slices: undefined })
   const startAgent = async () => {
     const offenders = await openOffenders({ ...shared, events: { record: () => undefined }, log })
