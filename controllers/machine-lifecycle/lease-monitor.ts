@@ -101,10 +101,12 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
     },
     forget: (machine) => void machines.delete(machine),
     verdict: (nowMs) => {
-      const isStale = ({ expiryStartMs, durationMs, allowedSilenceMs = 0 }: LeaseRecord): boolean => {
+      const isStale = (record: LeaseRecord): boolean => {
+        const { expiryStartMs, durationMs, allowedSilenceMs = 0 } = record
         const silenceMs = nowMs - expiryStartMs
         if (silenceMs < Math.max(durationMs, allowedSilenceMs)) return false
-        return silenceMs >= Math.min(findBusySilenceMs(machines.values(), expiryStartMs), MAX_BUSY_LEASES * durationMs)
+        const others = [...machines.values()].filter((other) => other !== record)
+        return silenceMs >= Math.min(findBusySilenceMs(others, expiryStartMs), MAX_BUSY_LEASES * durationMs)
       }
       return {
         expired: new Set([...machines].filter(([, leaseState]) => isStale(leaseState)).map(([name]) => name)),
@@ -135,8 +137,8 @@ function noteLateRenewal(
  * The allowance for a silence that began at `startMs`. It is zero unless the fleet was busy by then, because the agents
  * of a failed server are late too, and must not delay the failover of that server's workloads.
  */
-function findBusySilenceMs(records: Iterable<LeaseRecord>, startMs: number): number {
-  const late = [...records].flatMap(({ lateRenewal }) => lateRenewal ?? [])
+function findBusySilenceMs(others: readonly LeaseRecord[], startMs: number): number {
+  const late = others.flatMap(({ lateRenewal }) => lateRenewal ?? [])
   const earlier = late.filter(({ sinceMs, atMs }) => sinceMs <= startMs && startMs - atMs < BUSY_PERIOD_MS)
   const longestFirst = earlier.map(({ silenceMs }) => silenceMs).sort((a, b) => b - a)
   return BUSY_SILENCE_FACTOR * (longestFirst[BUSY_MACHINES - 1] ?? 0)

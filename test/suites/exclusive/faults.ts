@@ -182,9 +182,9 @@ async function cutOff(stage: Stage, direction: Cut): Promise<void> {
 async function moved({ product, holder }: Pick<Stage, 'product' | 'holder'>): Promise<void> {
   const isElsewhere = async () => {
     const { status } = await product.admin.get(Unit, UNIT)
-    return (
-      status?.machineName !== undefined && status.machineName !== holder && status.systemd?.activeState === 'active'
-    )
+    const hasMoved = status?.machineName !== undefined && status.machineName !== holder
+    if (!hasMoved || status.systemd?.activeState !== 'active') throw new Error(JSON.stringify(status))
+    return true
   }
   await until(isElsewhere, { what: `${UNIT} to run elsewhere than on ${holder}`, timeoutMs: CHANGE_TIMEOUT_MS })
 }

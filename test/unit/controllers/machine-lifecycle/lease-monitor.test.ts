@@ -44,6 +44,17 @@ test('a fleet in which three machines renew late allows all a longer silence, fo
   assert.is(measureDetectionMs(3, -5_000), LEASE_MS, 'the others were late because their server failed')
 })
 
+test("a machine's own late renewal does not count, so a fleet of three is never busy", () => {
+  const judge = createLeaseMonitor(LEASE_MS)
+  const machines = ['m1', 'm2', 'm3']
+  for (let atMs = 0; atMs <= 38_000; atMs += 1_000) {
+    const slow = atMs % 10_000 > 0 && atMs % 10_000 < 5_000 ? machines[Math.floor(atMs / 10_000)] : undefined
+    const renewing = machines.filter((machine) => machine !== slow && (machine !== 'm1' || atMs <= 30_000))
+    for (const machine of renewing) judge.observeLease(machine, `${atMs}`, atMs)
+  }
+  assert.equal([...judge.verdict(38_000).expired], ['m1'])
+})
+
 test('seeing the same version again is not a renewal', () => {
   const judge = createLeaseMonitor(LEASE_MS)
   judge.observeLease('m1', '1', 0)
