@@ -38,5 +38,11 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       failure: 'after data was lost',
       reason: 'Restoring an empty backup unasked was a wrong result. The server refuses it unless it is accepted.',
     },
+    {
+      path: 'test/integration/team/fleet-facts.test.ts',
+      test: 'every authenticated user reads the same facts, without the account or the namespaces of a zone',
+      failure: '"ClaimFiles"',
+      reason: 'The list of the features of the server has one more entry.',
+    },
   ],
 }
