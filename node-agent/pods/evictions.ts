@@ -59,6 +59,8 @@ interface EvictionState {
   evicted: Set<string>
   /** The last pod that was evicted under pressure. */
   victim?: { readonly uid: string; readonly awaitedUntilMs: number }
+  /** Whether the previous check has found the disk short, and no writer stopped. */
+  wasUnexplained?: boolean
   /** Finished pods whose volumes have been deleted. */
   released: Set<string>
   /** Pods whose measurement or cleanup is still in progress. */
@@ -199,14 +201,18 @@ async function relievePressure(
     })
     shortage = await measure()
   }
-  if (shortage === undefined) return
+  const devices = shortage ? await listShortDevices(shortage, pressure, options) : []
   // While the writer is stopped, the disk fills no further, and the other pods are not the cause.
-  if (options.diskWriters?.hasHolds(await listShortDevices(shortage, pressure, options))) return
+  const isExplained = (): boolean => options.diskWriters?.hasHolds(devices) ?? false
+  // The disk guard gets one interval to find a writer, which must stay on the machine.
+  const isDue = state.wasUnexplained || options.diskWriters === undefined
+  state.wasUnexplained = shortage !== undefined && !isExplained()
+  if (shortage === undefined || !isDue || isExplained()) return
   const candidates: Candidate[] = []
   for (const pod of evictablePods(state, options))
     if (!isBoundByData(pod)) candidates.push({ pod, usedBytes: await measureFreed(pod, shortage, pressure, options) })
   const victim = chooseDiskVictim(candidates, shortage)
-  if (victim === undefined) return
+  if (victim === undefined || isExplained()) return
   state.victim = { uid: uidOf(victim.pod), awaitedUntilMs: performance.now() + scaledTimeout(VICTIM_WAIT_MS) }
   state.evicted.add(state.victim.uid)
   evict({ pod: victim.pod, message: pressureMessage(shortage), isPressureVictim: true })
