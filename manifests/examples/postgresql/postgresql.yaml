@@ -134,7 +134,7 @@ spec:
                 matchLabels: {app: pg}
       containers:
         - name: postgres
-          image: patroni:1
+          image: patroni:17
           env:
             - {name: CLUSTER_NAME, value: pg}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}

@@ -42,7 +42,7 @@ export async function buildNginxImages(docker: UserDocker, tags: readonly string
   }
 }
 
-/** Builds `patroni:1` from the example's own Dockerfile. The result is cached until its inputs change. */
+/** Builds `patroni:17` from the example's own Dockerfile. The result is cached until its inputs change. */
 export function buildPatroniImage({ env }: UserDocker): Promise<void> {
   return runPatroniScript([], env)
 }

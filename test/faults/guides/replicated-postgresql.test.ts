@@ -42,7 +42,7 @@ step("the README's fleet starts", async () => {
   fleet = await startReadmeFleet()
   // This is the guide's build, with a cache and without a network.
   await buildPatroniImage(fleet.docker)
-  const values = new Map([['docker build -t patroni:1 manifests/examples/postgresql', 'docker images patroni:1']])
+  const values = new Map([['docker build -t patroni:17 manifests/examples/postgresql', 'docker images patroni:17']])
   const runner = await fleet.createTenantRunner('db', values)
   guide = openGuide('guides/replicated-postgresql.md', fleet.hosts.directory, runner)
   writeFileSync(join(fleet.hosts.directory, 'dump.sql'), DUMP)

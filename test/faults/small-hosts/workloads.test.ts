@@ -49,7 +49,7 @@ async function place(load: Load, host: string, monitor: LoadMonitor): Promise<Ru
   const address = await monitor.listen(fleet.hosts.gateway(host))
   await fleet.kubectl(`cordon ${others}`)
   try {
-    await fleet.apply(...manifestsOf(load, address, 'patroni:1'))
+    await fleet.apply(...manifestsOf(load, address, 'patroni:17'))
     return await until(() => monitor.runs[0], { what: `the start of ${load.name}`, ...SLOW })
   } finally {
     await fleet.kubectl(`uncordon ${others}`)

@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# Builds a minimal Debian tree of the host's release from the host's apt mirror, once, and prints its directory.
-# Like a new server, it has systemd, D-Bus, ip and apt, but no Node.js. Its only apt repository is a local directory
-# with etcd-server, so test hosts can install that without a network.
+# debian-tree.sh [CODENAME]: builds a minimal Debian tree from the host's apt mirror, once, and prints its directory.
+# Like a new server, it has systemd, D-Bus, ip and apt, but no Node.js. Its only apt repository is a local directory.
+# For the host's release, which is the default, that has etcd-server, so test hosts can install it without a network.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
-codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
+host_codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
+codename=${1:-$host_codename}
 tree=$PWD/node_modules/.cache/debian-$codename
 
 mirror() {
   apt-get indextargets --format '$(REPO_URI) $(CODENAME) $(COMPONENT)' 'Created-By: Packages' |
-    awk -v codename="$codename" '$2 == codename && $3 == "main" { print $1; exit }'
+    awk -v codename="$host_codename" '$2 == codename && $3 == "main" { print $1; exit }'
 }
 
 # A repository is a directory with a package index.
@@ -22,7 +23,6 @@ add_packages() {
     dpkg-deb --field "$file"
     printf 'Filename: ./%s\nSize: %s\nSHA256: %s\n\n' "${file##*/}" "$(stat -c %s "$file")" "$(sha256sum <"$file" | cut -d' ' -f1)"
   done >"$folder/Packages"
-  echo 'deb [trusted=yes] file:/srv/packages ./' >"$1/etc/apt/sources.list"
   chroot "$1" apt-get -q update
 }
 
@@ -32,7 +32,8 @@ make() {
   if [[ -z $from ]]; then apt-get -q update && from=$(mirror); fi
   mmdebstrap --quiet --mode=root --variant=minbase --include=systemd-sysv,dbus,iproute2 --dpkgopt=force-unsafe-io \
     "$codename" "$new" "deb $from $codename main"
-  add_packages "$new"
+  echo 'deb [trusted=yes] file:/srv/packages ./' >"$new/etc/apt/sources.list"
+  if [[ $codename == "$host_codename" ]]; then add_packages "$new"; fi
   # Update and disk trim timers are useless on short-lived hosts.
   rm -rf "$new"/etc/systemd/system/timers.target.wants "$new"/etc/{resolv.conf,hostname}
 }

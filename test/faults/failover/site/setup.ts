@@ -25,7 +25,7 @@ export interface Site extends AsyncDisposable {
 export async function buildSiteImages(user: UserDocker): Promise<string[]> {
   await buildPatroniImage(user)
   await user.docker(['build', '--tag', 'orders:1', APPLICATION])
-  return ['patroni:1', 'orders:1']
+  return ['patroni:17', 'orders:1']
 }
 
 async function saveImages(archive: string): Promise<void> {

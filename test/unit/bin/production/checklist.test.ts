@@ -352,12 +352,12 @@ test('a single database gets advice for its kind, and a replicated one passes', 
   assert.match(report('registry.test:5000/postgres:15'), 'docs/guides/replicated-postgresql.md')
   assert.match(report('redis'), 'Sentinel')
   assert.not.match(report('umami:postgresql-latest'), 'failover')
-  assert.equal(judge('replicas', database('patroni:1', ['m1', 'm2', 'm3'], DECLARED)).findings, [])
+  assert.equal(judge('replicas', database('patroni:17', ['m1', 'm2', 'm3'], DECLARED)).findings, [])
 })
 
 test('a set whose only Service selects its primary needs a budget', () => {
   const services = [named('db', { spec: { selector: { ...LABELS, role: 'master' } } })]
-  const facts = { ...database('patroni:1', ['m1', 'm2', 'm3'], DECLARED), services }
+  const facts = { ...database('patroni:17', ['m1', 'm2', 'm3'], DECLARED), services }
   assert.match(JSON.stringify(judge('budgets', facts)), 'no budget')
 })
 
