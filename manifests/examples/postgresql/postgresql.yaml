@@ -43,6 +43,7 @@ data:
       use_pg_rewind: true
       parameters:
         max_connections: 100
+        superuser_reserved_connections: 5 # Patroni and the health checks use four
         shared_buffers: 128MB
         max_slot_wal_keep_size: 2GB # a lost member's slot must not fill the disk
         wal_sender_timeout: 15s # commits wait this long for a lost synchronous standby
@@ -150,6 +151,9 @@ spec:
             httpGet: {path: /, port: monitor}
             periodSeconds: 3
             timeoutSeconds: 3
+          lifecycle:
+            preStop:
+              exec: {command: [python3, /opt/member/prepare_stop.py]}
           resources:
             requests: {cpu: 100m, memory: 384Mi}
           securityContext:

@@ -7,7 +7,10 @@ import yaml
 import data_directory
 import shared_state
 import workarounds
+from handover import Handover
 from monitor import Monitor
+from probes import WriteProbe
+from successor import attach_handover
 
 CONFIG = Path("/config")
 
@@ -41,7 +44,10 @@ def main() -> None:
     # The directory is in memory.
     Path(os.environ["PATRONICTL_CONFIG_FILE"]).write_text(yaml.safe_dump(config))
 
-    Monitor(passwords, application).start()
+    handover = Handover(WriteProbe())
+    attach_handover(handover)
+    handover.start()
+    Monitor(passwords, application, handover).start()
     workarounds.run_patroni(os.environ["PATRONICTL_CONFIG_FILE"])
 
 

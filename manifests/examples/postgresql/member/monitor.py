@@ -1,4 +1,4 @@
-"""Serves the readiness probe, and rebuilds a standby that cannot follow a working primary."""
+"""Serves the probes of Flotilla and of the other members, and rebuilds a standby that cannot follow a working primary."""
 import json
 import logging
 import os
@@ -14,10 +14,11 @@ import psutil
 import psycopg2
 
 import data_directory
+from handover import Handover
+from probes import PADDING, PORT
 from roles import ensure_roles
 from shared_state import NAME
 
-PORT = 8009
 INTERVAL_SECONDS = 2
 # A check that takes this long means that PostgreSQL hangs.
 CHECK_TIMEOUT_SECONDS = 20
@@ -71,9 +72,10 @@ def is_patroni_active() -> bool:
 class Monitor:
     """Most durations are sums of intervals, so that the time for which a backup freezes the pod does not count."""
 
-    def __init__(self, passwords: dict[str, str], application: dict[str, str]) -> None:
+    def __init__(self, passwords: dict[str, str], application: dict[str, str], handover: Handover) -> None:
         self.passwords = passwords
         self.application = application
+        self.handover = handover
         self.connection = None
         self.has_roles = False
         self.problem: str | None = "PostgreSQL is starting"
@@ -116,7 +118,7 @@ class Monitor:
         if not self.has_roles:
             ensure_roles(self.connection.cursor(), self.passwords, self.application)
             self.has_roles = True
-        return None
+        return "the primary cannot commit" if self.handover.writes.age() > CHECK_TIMEOUT_SECONDS else None
 
     def read_state(self) -> State | None:
         try:
@@ -200,3 +202,11 @@ class ProbeHandler(BaseHTTPRequestHandler):
         self.send_response_only(503 if problem else 200)
         self.end_headers()
         self.wfile.write((problem or "ready").encode())
+
+    def do_POST(self) -> None:
+        """Answers another member's link probe with as much padding as it has sent."""
+        padding = self.rfile.read(min(int(self.headers.get("Content-Length", 0)), len(PADDING)))
+        report = json.dumps(self.server.monitor.handover.report())
+        self.send_response_only(200)
+        self.end_headers()
+        self.wfile.write((report + PADDING[: len(padding)]).encode())
