@@ -42,6 +42,8 @@ export const FILE_FOOTPRINTS: Readonly<Record<string, Footprint>> = {
   'test/faults/exclusive.test.ts': 'host',
   // It limits the number of failed orders, which a stall increases.
   'test/faults/failover/site.test.ts': 'host',
+  // A stall that another step causes would be one more fault.
+  'test/faults/failover/half-dead.test.ts': 'host',
   // It limits the time without an order, and floods the disk that other steps would share.
   'test/faults/small-hosts/workloads.test.ts': 'host',
   // Its fleet must get all of the little CPU time that the test grants.

@@ -1,5 +1,7 @@
 // deadline: 3000 s
 /** Hosts fail under a site and its replicated database. No command repairs anything. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
@@ -9,21 +11,27 @@ import { ORDER_INTERVAL_MS } from './site/client.ts'
 import { findPrimary, findSynchronousStandby, gatherLeaders, listRoles } from './site/leaders.ts'
 import {
   type Fault,
+  findLongestPauseMs,
   findLostOrders,
   hasFailed,
   loseHost,
   PARTITION,
   POWER_CUT,
+  rebootAllHosts,
   waitForRecords,
   waitUntilRedundant,
 } from './site/outage.ts'
+import { SITE } from './site/resolver.ts'
 import { NAMESPACE, SITE_REQUIREMENTS, type Site, startSite } from './site/setup.ts'
 
 const CONTROL_PLANE_OUTAGE_MS = 300_000
 const PROBATION_MS = 120_000
-const REBOOTS_TIMEOUT_MS = 900_000
-/** A planned change of the primary must not cost more orders than the manual allows for its loss: those of 30 s. */
-const MAX_FAILED_ORDERS_PER_REBOOT = 30_000 / ORDER_INTERVAL_MS
+/** Each host may be the primary's when it reboots, and a switchover may fail the orders of 5 s. */
+const MAX_FAILED_ORDERS_PER_REBOOT = 5_000 / ORDER_INTERVAL_MS
+/** The application again, with the default strategy and no second replica. */
+const SINGLE_PAGE = readFileSync(join(import.meta.dirname, 'site/app/web.yaml'), 'utf8')
+  .replaceAll('web', 'page')
+  .replace('replicas: 3', 'replicas: 1')
 const STATUS_TIMEOUT_MS = 120_000
 
 const test = suiteOf('a site that loses its hosts', { needs: SITE_REQUIREMENTS })
@@ -74,16 +82,20 @@ step('a client that has reached a standby is disconnected, so that it can find t
   assert.match(output, 'terminating connection')
 })
 
-step('a rolling reboot withdraws each host from DNS before it stops', async () => {
-  const { fleet } = site
-  const listBoots = () => HOSTS.map((host) => fleet.hosts.machine(host).bootId())
-  const firstBoots = listBoots()
-  await fleet.apply({ apiVersion: 'flotilla.dev/v1', kind: 'UpdatePolicy', metadata: { name: 'all' }, spec: {} })
-  const errors = await expectNoLostOrder(async () => {
-    await fleet.flotilla(`reboot ${HOSTS.join(' ')}`)
-    const haveRebooted = () => listBoots().every((boot) => boot !== undefined && !firstBoots.includes(boot))
-    await until(haveRebooted, { what: 'every host has rebooted', timeoutMs: REBOOTS_TIMEOUT_MS })
-  })
+step('a rolling reboot fails no request for a page, and few orders', async () => {
+  const { fleet, client } = site
+  await fleet.flotilla(`apply -n ${NAMESPACE} -f ${fleet.write('page.yaml', SINGLE_PAGE)} --wait`)
+  await fleet.flotilla(`expose deployment/page -n ${NAMESPACE} --host ${SITE} --path /single`)
+  using ofThreeReplicas = client.startVisitor('/about')
+  using ofOneReplica = client.startVisitor('/single')
+  const startMs = performance.now()
+  const errors = await expectNoLostOrder(() => rebootAllHosts(site))
+  console.log(`the longest pause in orders was ${Math.round(findLongestPauseMs(client.ordersSince(startMs)))} ms`)
+  for (const visitor of [ofThreeReplicas, ofOneReplica]) {
+    const requests = visitor.ordersSince(startMs)
+    assert.ok(requests.length > 0)
+    assert.equal(requests.filter(hasFailed), [])
+  }
   // The application fails or waits while the primary changes. Any other error is that of a proxy or its host.
   const proxyErrors = errors.filter((error) => !/^status 500|no answer$/.test(error))
   assert.equal(proxyErrors, [])

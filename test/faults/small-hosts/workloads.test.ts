@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { findPrimary } from '../failover/site/leaders.ts'
-import { findLostOrders, waitUntilRedundant } from '../failover/site/outage.ts'
+import { findLostOrders, observeUntil, waitUntilRedundant } from '../failover/site/outage.ts'
 import { NAMESPACE, SITE_REQUIREMENTS, type Site, startSite } from '../failover/site/setup.ts'
 import { HOSTS, SMALL_HOST } from '../power/fleet.ts'
 import { IDLE_UNIT, type Impact, measureImpact, seconds } from './bystanders.ts'
@@ -36,11 +36,6 @@ test.before(async () => {
   await until(runsEverywhere, { what: 'the idle Unit', ...SLOW })
 })
 test.after(async () => await site?.[Symbol.asyncDispose]())
-
-/** The site's orders are the clock of an observation. */
-async function observeUntil(endMs: number): Promise<void> {
-  await until(() => site.client.ordersSince(endMs).length > 0, { what: 'more orders', ...SLOW })
-}
 
 /** Starts an idle workload on the host without pinning it, so that nothing but Flotilla keeps it there. */
 async function place(load: Load, host: string, monitor: LoadMonitor): Promise<Run> {
@@ -90,7 +85,7 @@ async function findNaming(row: Row, command: string, sinceMs: number) {
     const line = output.split('\n').find((each) => each.includes(row.name) && row.resource.words.test(each))
     if (line !== undefined) return { figure: `${command} after ${seconds(performance.now() - sinceMs)}: ${line}` }
     if (askedMs > sinceMs + NAMING_MS) return { fault: `${command} does not name the offender:\n${output}` }
-    await observeUntil(askedMs + STATUS_INTERVAL_MS)
+    await observeUntil(site, askedMs + STATUS_INTERVAL_MS)
   }
 }
 
@@ -114,7 +109,7 @@ async function runRow(row: Row): Promise<void> {
     const startMs = performance.now()
     const restrainedMs = (): number | undefined => run.refusedMs ?? run.stoppedMs
     if (row.resource.isFinite) await until(() => restrainedMs() ?? run.finishedMs, { what: 'a limit', ...SLOW })
-    else await observeUntil(startMs + OBSERVATION_MS)
+    else await observeUntil(site, startMs + OBSERVATION_MS)
     faults.push(...(await checkNewConnection()))
 
     const sinceMs = restrainedMs()
@@ -128,7 +123,7 @@ async function runRow(row: Row): Promise<void> {
         if (figure) figures.push(figure)
         if (fault) faults.push(fault)
       }
-      await observeUntil(sinceMs + OBSERVATION_MS)
+      await observeUntil(site, sinceMs + OBSERVATION_MS)
     } else if (row.resource.isFinite) faults.push('the workload got more than its host has')
 
     figures.push(
@@ -195,7 +190,7 @@ for (const kind of ['pod', 'unit'].filter((each) => isSelected(`power/${each}`))
       await fleet.boot([host])
       await fleet.waitUntilBack([host])
       await waitUntilRedundant(site)
-      await observeUntil(performance.now() + OBSERVATION_MS)
+      await observeUntil(site, performance.now() + OBSERVATION_MS)
       assert.is((await findNaming(load, 'flotilla status', performance.now())).fault, undefined)
       assert.is(monitor.runs.length, 1)
     } finally {

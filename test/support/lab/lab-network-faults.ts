@@ -29,7 +29,7 @@ export function networkFaults(names: Promise<LabNames>): NetworkFaults {
   }
   /** Serialized, so that an older ruleset cannot overwrite a newer one. */
   const inTurn = limiter(1)
-  const apply = () => inTurn(async () => void (await runOrThrow('ip', inBridge(await names), { input: ruleset(cuts) })))
+  const apply = () => inTurn(async () => dropFrames(await names, listMatches(cuts)))
   return {
     cut: async (machine, direction) => {
       cuts.set(await portOf(machine), direction)
@@ -50,8 +50,12 @@ export function networkFaults(names: Promise<LabNames>): NetworkFaults {
   }
 }
 
-function inBridge({ prefix }: LabNames): string[] {
-  return ['netns', 'exec', prefix, 'nft', '--file', '-']
+/** Drops the frames that match one of the nftables expressions. Replaces all previous rules in one transaction. */
+export async function dropFrames({ prefix }: LabNames, matches: readonly string[]): Promise<void> {
+  const rules = matches.map((match) => `${match} drop`)
+  const chain = ['type filter hook forward priority 0; policy accept;', ...rules].join('\n')
+  const input = `add table bridge faults\ndelete table bridge faults\ntable bridge faults {\nchain forward {\n${chain}\n}\n}\n`
+  await runOrThrow('ip', ['netns', 'exec', prefix, 'nft', '--file', '-'], { input })
 }
 
 /** The last byte of the machine's address, which also names its bridge port. */
@@ -62,12 +66,9 @@ async function hostNumber(names: LabNames, machine: string): Promise<number> {
   return Number(number)
 }
 
-/** Replaces all previous rules in one transaction. */
-function ruleset(cuts: ReadonlyMap<string, Cut>): string {
-  const rules = [...cuts].flatMap(([port, direction]) => [
-    ...(direction === 'in' ? [] : [`iifname "${port}" drop`]),
-    ...(direction === 'out' ? [] : [`oifname "${port}" drop`]),
+function listMatches(cuts: ReadonlyMap<string, Cut>): string[] {
+  return [...cuts].flatMap(([port, direction]) => [
+    ...(direction === 'in' ? [] : [`iifname "${port}"`]),
+    ...(direction === 'out' ? [] : [`oifname "${port}"`]),
   ])
-  const chain = ['type filter hook forward priority 0; policy accept;', ...rules].join('\n')
-  return `add table bridge faults\ndelete table bridge faults\ntable bridge faults {\nchain forward {\n${chain}\n}\n}\n`
 }

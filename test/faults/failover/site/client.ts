@@ -15,18 +15,34 @@ export interface Order {
   readonly error: string | undefined
 }
 
+/** Returns the method and the path of the request with this ID. */
+export type Route = (id: number) => readonly [method: string, path: string]
+
+const PLACE_ORDER: Route = (id) => ['POST', `/orders/${id}`]
+
 export class OrderClient implements Disposable {
   readonly #resolver: SiteResolver
   readonly #ca: string
+  readonly #nameServer: string
+  readonly #route: Route
   readonly #finished: Order[] = []
   /** The start times of the orders in progress, by ID. */
   readonly #pending = new Map<number, number>()
   #lastId = 0
   #timer: NodeJS.Timeout | undefined
 
-  constructor(nameServer: string, ca: string) {
+  constructor(nameServer: string, ca: string, route = PLACE_ORDER) {
     this.#resolver = new SiteResolver(nameServer)
+    this.#nameServer = nameServer
     this.#ca = ca
+    this.#route = route
+  }
+
+  /** Starts another customer, who reads a page instead of placing orders. */
+  startVisitor(path: string): OrderClient {
+    const visitor = new OrderClient(this.#nameServer, this.#ca, () => ['GET', path])
+    visitor.start()
+    return visitor
   }
 
   start(): void {
@@ -62,7 +78,7 @@ export class OrderClient implements Disposable {
     try {
       const addresses = await this.#resolver.resolveCached()
       address = addresses[id % addresses.length] as string
-      await this.request(address, 'POST', `/orders/${id}`)
+      await this.request(address, ...this.#route(id))
     } catch (cause) {
       error = (cause as Error).message.replace(`/${id}`, '')
     }

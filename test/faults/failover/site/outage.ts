@@ -10,6 +10,7 @@ import { NAMESPACE, type Site } from './setup.ts'
 const STEADY_ORDERS = 40
 /** Far above the benchmark's targets, and far below the two hours of TCP's keepalive. */
 const RECOVERY = { timeoutMs: 240_000 }
+const REBOOTS_TIMEOUT_MS = 900_000
 const REPLICATION = "SELECT count(*), bool_or(sync_state = 'sync') FROM pg_stat_replication WHERE state = 'streaming'"
 
 export interface Fault {
@@ -44,6 +45,18 @@ export interface Outage {
 }
 
 export const hasFailed = ({ error }: Order): boolean => error !== undefined
+
+/** The longest time between two acknowledgments. */
+export function findLongestPauseMs(orders: readonly Order[]): number {
+  const times = orders.flatMap((order) => (hasFailed(order) ? [] : [order.endMs])).sort((a, b) => a - b)
+  const startMs = orders[0]?.startMs ?? 0
+  return Math.max(...times.map((endMs, index) => endMs - (times[index - 1] ?? startMs)))
+}
+
+/** The site's orders are the clock of an observation. */
+export async function observeUntil({ client }: Site, endMs: number): Promise<void> {
+  await until(() => client.ordersSince(endMs).length > 0, { what: 'more orders', ...RECOVERY })
+}
 
 export async function waitForSteadyOrders({ client }: Site): Promise<void> {
   const sinceMs = performance.now()
@@ -93,6 +106,15 @@ export async function loseHost(site: Site, host: string, fault: Fault): Promise<
   const orders = client.ordersSince(startMs).filter(({ address }) => address !== fleet.address(host))
   const firstSteady = orders[orders.findLastIndex(hasFailed) + 1] as Order
   return { ordersMs: firstSteady.endMs - startMs, recordMs }
+}
+
+export async function rebootAllHosts({ fleet }: Site): Promise<void> {
+  const listBoots = () => HOSTS.map((host) => fleet.hosts.machine(host).bootId())
+  const firstBoots = listBoots()
+  await fleet.apply({ apiVersion: 'flotilla.dev/v1', kind: 'UpdatePolicy', metadata: { name: 'all' }, spec: {} })
+  await fleet.flotilla(`reboot ${HOSTS.join(' ')}`)
+  const haveRebooted = () => listBoots().every((boot) => boot !== undefined && !firstBoots.includes(boot))
+  await until(haveRebooted, { what: 'every host has rebooted', timeoutMs: REBOOTS_TIMEOUT_MS })
 }
 
 /** Returns the IDs of the acknowledged orders that the site does not list. */

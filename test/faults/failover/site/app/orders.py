@@ -33,13 +33,19 @@ class Handler(BaseHTTPRequestHandler):
         self.query("INSERT INTO orders VALUES (%s)", int(self.path.split("/")[-1]))
 
     def do_GET(self):
-        self.query("SELECT id FROM orders")
+        if self.path == "/orders":
+            self.query("SELECT id FROM orders")
+        else:
+            self.respond(200, "a page that needs no database")
 
     def query(self, *arguments):
         try:
             status, body = 200, "\n".join(str(row[0]) for row in execute(*arguments))
         except psycopg2.Error as error:
             status, body = 500, str(error)
+        self.respond(status, body)
+
+    def respond(self, status, body):
         self.send_response_only(status)
         self.end_headers()
         self.wfile.write(body.encode())
