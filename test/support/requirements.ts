@@ -205,6 +205,7 @@ const PROBES = {
   libfaketime: { holds: () => faketimeLibrary() !== undefined, lacking: 'libfaketime is not installed' },
   knot: { holds: command('knotd'), lacking: 'knot is not installed' },
   pebble: { holds: command('pebble-challtestsrv'), lacking: 'pebble is not installed' },
+  python: { holds: command('python3'), lacking: 'python3 is not installed' },
   restic: { holds: command('restic'), lacking: 'restic is not installed' },
   rclone: { holds: command('rclone'), lacking: 'rclone is not installed' },
   sqlite: { holds: command('sqlite3'), lacking: 'sqlite3 is not installed' },

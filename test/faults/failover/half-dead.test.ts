@@ -22,7 +22,7 @@ const TEMPTATION_MS = 30_000
 const DEGRADATION_MS = 90_000
 const HOGS = 8
 
-const test = suiteOf('a site with a half-dead host', { needs: SITE_REQUIREMENTS })
+const test = suiteOf('a site with a half-dead host', { needs: [...SITE_REQUIREMENTS, 'python'] })
 let site: Site
 
 test.before(async () => {
