@@ -12,6 +12,7 @@ import { runOrThrow } from '../../lib/os/command.ts'
 import { listIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
 import { WORKLOAD_SLICE } from '../../lib/os/slices.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { isCgroupV2 } from '../pods/sandbox/pod-cgroup.ts'
 import { writeIfChanged } from '../units/systemd/files.ts'
 
 /** The files in a disk's `queue` directory. A change of the scheduler resets `nr_requests`, so it comes first. */
@@ -39,11 +40,10 @@ interface DiskQueueOptions {
   readonly log: Logger
 }
 
-/** A machine that is a container sees the disks of its host, and must not change them. */
+/** Only cgroup v2 has I/O weights. A machine that is a container sees its host's disks, and must not change them. */
 export function diskQueueRunnables({ driver, isTemporary, log }: DiskQueueOptions): Runnable[] {
   const managesHardware = existsSync('/run/udev/control') && !existsSync('/run/systemd/container')
-  const hasIoWeights = existsSync('/sys/fs/cgroup/cgroup.controllers')
-  if (driver.kind !== 'system' || isTemporary || !managesHardware || !hasIoWeights) return []
+  if (driver.kind !== 'system' || isTemporary || !managesHardware || !isCgroupV2()) return []
   const start = async (signal: AbortSignal): Promise<void> => {
     const configure = (): Promise<void> => configureDisks(log).then(() => applyWeights(signal))
     do await configure().catch((err) => log.warn({ err }, 'failed to configure the queues of disks'))

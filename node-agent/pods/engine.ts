@@ -27,6 +27,7 @@ import {
 import { awaitProgress, load, pull } from './engine-transfers.ts'
 import { killCommand } from './kill-command.ts'
 import { type ImageHealthCheck, type ImageHealthConfig, parseImageHealthCheck } from './probes/health-check.ts'
+import { isCgroupV2 } from './sandbox/pod-cgroup.ts'
 import { type ContainerSize, updateSettings } from './sandbox/resources.ts'
 import { SANDBOX_IMAGE, sandboxImage, withUniqueLayer } from './sandbox-image.ts'
 import { describeWithheldOutput, readSecretArguments } from './secret-arguments.ts'
@@ -148,7 +149,6 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
     seen.invalidated.add(id)
   }
   const serialize = limiter(1)
-  const isCgroupV2 = existsSync('/sys/fs/cgroup/cgroup.controllers')
   return {
     docker,
     version: createVersionReader(docker),
@@ -169,7 +169,7 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
     start: async (id) => {
       await call(() => ignoreStatus(container(id).start(), 304), START_MS).finally(() => invalidate(id))
       // The next listing does this too, but may be seconds away on a busy machine.
-      if (isCgroupV2) call(() => inspectAndEnforce(docker, id)).catch(() => undefined)
+      if (isCgroupV2()) call(() => inspectAndEnforce(docker, id)).catch(() => undefined)
     },
     stop: (id, graceSeconds) =>
       call(

@@ -18,7 +18,9 @@ import { type ContainerSize, CPU_PERIOD_US, podSizeOf } from './resources.ts'
 
 const ROOT = '/sys/fs/cgroup'
 
-const isCgroupV2 = () => existsSync(join(ROOT, 'cgroup.controllers'))
+export function isCgroupV2(): boolean {
+  return existsSync(join(ROOT, 'cgroup.controllers'))
+}
 
 /** Where the containers of all pods are, with each of Docker's cgroup drivers. */
 interface Location {

@@ -1,10 +1,10 @@
 /** Creates and removes the slices of lib/os/slices.ts in the system instance of systemd, and sets their budget. */
-import { existsSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Variant } from 'dbus-next'
 import { run, runOrThrow } from '../../../lib/os/command.ts'
 import { BACKGROUND_SLICE, POD_SLICE, UNIT_SLICE, WORKLOAD_SLICE } from '../../../lib/os/slices.ts'
+import { isCgroupV2 } from '../../pods/sandbox/pod-cgroup.ts'
 import type { Slices } from '../driver.ts'
 import type { SystemdBus } from './bus.ts'
 import { listLoaded, RUNTIME_UNIT_DIR, reload, writeIfChanged } from './files.ts'
@@ -17,7 +17,7 @@ const REMOVAL_TIMEOUT_MS = 120_000
 /** The default weight is 100. It matters only while processes compete. */
 function renderSlice(description: string, weight: number): string {
   // On cgroup v1, systemd would take over the blkio tree, and delete Docker's cgroups in it when the slices are removed.
-  const io = existsSync('/sys/fs/cgroup/cgroup.controllers') ? [`IOWeight=${weight}`] : []
+  const io = isCgroupV2() ? [`IOWeight=${weight}`] : []
   const settings = [`CPUWeight=${weight}`, ...io, 'MemoryAccounting=yes', 'TasksAccounting=yes']
   return ['[Unit]', `Description=${description}`, OUTLASTS_SHUTDOWN, '', '[Slice]', ...settings, ''].join('\n')
 }
@@ -34,7 +34,7 @@ const POD_DROP_IN = `${POD_SLICE.replace('.slice', '-.slice')}.d/flotilla.conf`
 /** Where systemd stores the budget. */
 const BUDGET_DIRECTORY = `/run/systemd/system.control/${WORKLOAD_SLICE}.d`
 
-/** Kills the processes in them. */
+/** Stops the slices, which kills their processes, and deletes their files. */
 export async function removeSlices(): Promise<void> {
   const options = { env: process.env, timeoutMs: REMOVAL_TIMEOUT_MS }
   await run('systemctl', ['stop', WORKLOAD_SLICE], options).catch(() => undefined) // a host without an agent has none
