@@ -11,7 +11,7 @@ import { errorMessage } from '../../lib/util/errors.ts'
 import { formatBytes } from '../../lib/util/quantities.ts'
 import { withoutAttributeWrites } from '../data-copies/counters.ts'
 import { directoryBytes } from '../pods/pressure/usage.ts'
-import { CHANNEL, EXEC_PROTOCOL, frame, openWebSocket, runSession, send } from '../server/channels.ts'
+import { type OutputSession, serveOutput } from '../server/channels.ts'
 import { refuseUpgrade } from '../server/reply.ts'
 import { retryOnce } from './frozen.ts'
 import { OutsideWriteError, withPause } from './pause.ts'
@@ -22,15 +22,11 @@ import { Stage } from './staging/stage.ts'
 import { findClaimTarget, type Host, type Target } from './target.ts'
 import { findChange, survey, syncFileSystems, syncForFirstPass, TICK_MS, WALK_TIMEOUT_MS } from './walk.ts'
 
-interface Export {
+interface Export extends OutputSession {
   readonly request: ExportRequest
   readonly host: Host
   readonly target: Target
   readonly directory: string
-  readonly write: (chunk: Buffer) => Promise<void>
-  /** Prints a line on the client. */
-  readonly note: (text: string) => Promise<void>
-  readonly signal: AbortSignal
 }
 
 /** GNU tar's exit status if files have changed or vanished while it read them. */
@@ -42,19 +38,12 @@ const ALTERNATIVES = 'stop the application first, or pass --allow-live for a cop
 export async function serveExport(incoming: IncomingMessage, socket: Duplex, head: Buffer, host: Host): Promise<void> {
   const request = parseExportQuery(new URL(incoming.url ?? '', 'https://agent').searchParams)
   if (request === undefined) return refuseUpgrade(socket, 400, 'the request does not name a valid volume')
-  const client = await openWebSocket(incoming, socket, head, EXEC_PROTOCOL)
-  const closed = new AbortController()
-  client.once('close', () => closed.abort(new Error('the client has disconnected')))
-  const { signal } = closed
-  const write: Export['write'] = (chunk) => send(client, frame(CHANNEL.stdout, chunk))
-  const note: Export['note'] = (text) => send(client, frame(CHANNEL.stderr, Buffer.from(text)))
-  const session = runSession(client, async () => {
-    const target = await findClaimTarget(request, host, signal)
+  await serveOutput(incoming, socket, head, async (session) => {
+    const target = await findClaimTarget(request, host, session.signal)
     const [directory = ''] = target.directories
-    await exportVolume({ request, host, target, directory, write, note, signal })
+    await exportVolume({ ...session, request, host, target, directory })
     await target.checkNotReplaced()
   })
-  await session.catch(() => {}) // the client has received the error
 }
 
 async function exportVolume(job: Export): Promise<void> {

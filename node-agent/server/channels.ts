@@ -100,6 +100,33 @@ export async function runSession<T>(socket: WebSocket, work: () => Promise<T>): 
   }
 }
 
+/** A session in which the client sends nothing. */
+export interface OutputSession {
+  readonly write: (chunk: Buffer) => Promise<void>
+  /** Prints a line on the client. */
+  readonly note: (text: string) => Promise<void>
+  /** Aborts when the client disconnects. */
+  readonly signal: AbortSignal
+}
+
+/** Accepts the upgrade and runs `work`, whose error is sent to the client. Rejects only if the handshake fails. */
+export async function serveOutput(
+  request: IncomingMessage,
+  socket: Duplex,
+  head: Buffer,
+  work: (session: OutputSession) => Promise<void>,
+): Promise<void> {
+  const client = await openWebSocket(request, socket, head, EXEC_PROTOCOL)
+  const closed = new AbortController()
+  client.once('close', () => closed.abort(new Error('the client has disconnected')))
+  const session: OutputSession = {
+    write: (chunk) => send(client, frame(CHANNEL.stdout, chunk)),
+    note: (text) => send(client, frame(CHANNEL.stderr, Buffer.from(text))),
+    signal: closed.signal,
+  }
+  await runSession(client, () => work(session)).catch(() => {})
+}
+
 /** Closes the socket after two unanswered pings, since a client that loses power sends no close frame. */
 export function startKeepalive(socket: WebSocket): () => void {
   let unanswered = 0
@@ -107,7 +134,7 @@ export function startKeepalive(socket: WebSocket): () => void {
     unanswered = 0
   })
   const timer = setInterval(() => {
-    // Pongs cannot be read while the socket is paused by backpressure, but the waiting client needs a sign of life.
+    // Backpressure keeps pongs from being read, so none is expected. The ping keeps the client from timing out.
     if (socket.isPaused) return socket.ping()
     if (unanswered >= MAX_UNANSWERED) socket.terminate()
     else socket.ping()

@@ -20,7 +20,7 @@ import { ignoreErrno } from '../../lib/util/errors.ts'
 import { findClaimTarget, type Host } from '../backups/target.ts'
 import { paced } from '../pacing.ts'
 import { openEntry, openRoot, pathOf } from '../pods/volumes/handles.ts'
-import { CHANNEL, EXEC_PROTOCOL, frame, openWebSocket, runSession, send } from '../server/channels.ts'
+import { serveOutput } from '../server/channels.ts'
 import { refuseUpgrade } from '../server/reply.ts'
 
 interface Walk {
@@ -46,17 +46,14 @@ const limitByNamespace = keyedLimiter(2, {
 export async function serveFiles(incoming: IncomingMessage, socket: Duplex, head: Buffer, host: Host): Promise<void> {
   const request = parseFilesQuery(new URL(incoming.url ?? '', 'https://agent').searchParams)
   if (request === undefined) return refuseUpgrade(socket, 400, 'the request does not name a valid volume and path')
-  const client = await openWebSocket(incoming, socket, head, EXEC_PROTOCOL)
-  const closed = new AbortController()
-  client.once('close', () => closed.abort(new Error('the client has disconnected')))
-  const { signal } = closed
-  const serve = async (): Promise<void> => {
-    const { directories } = await findClaimTarget(request, host, signal)
-    const report = await processFiles(directories[0] ?? '', request, signal)
-    await send(client, frame(CHANNEL.stdout, Buffer.from(JSON.stringify(report))))
-  }
-  // The client has received any error.
-  await runSession(client, () => limitByNamespace(request.namespace, serve, signal)).catch(() => {})
+  await serveOutput(incoming, socket, head, ({ write, signal }) => {
+    const serve = async (): Promise<void> => {
+      const { directories } = await findClaimTarget(request, host, signal)
+      const report = await processFiles(directories[0] ?? '', request, signal)
+      await write(Buffer.from(JSON.stringify(report)))
+    }
+    return limitByNamespace(request.namespace, serve, signal)
+  })
 }
 
 /** Lists or deletes what `path` selects in the directory `root`. Rejects if a path other than the root selects nothing. */
