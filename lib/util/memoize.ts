@@ -29,3 +29,12 @@ export function memoizeByObject<Key extends object, Result>(compute: (key: Key) 
     return results.get(key) as Result
   }
 }
+
+/** Defers `compute` until its result is first needed, and caches that result. */
+export function once<T>(compute: () => T): () => T {
+  let cached: { readonly value: T } | undefined
+  return () => {
+    cached ??= { value: compute() }
+    return cached.value
+  }
+}

@@ -67,6 +67,14 @@ interface EvictionState {
   readonly busy: Set<string>
 }
 
+interface ShortDisk {
+  readonly shortage: Shortage
+  /** Docker's data and its images may be on two. */
+  readonly devices: readonly (number | undefined)[]
+  /** Where the containers' writable layers are stored. */
+  readonly imageDirectory: string
+}
+
 const RECLAIM_MS = 120_000
 /** How long one pod may delay the others. */
 const POD_WAIT_MS = 20_000
@@ -209,8 +217,9 @@ async function relievePressure(
   state.wasUnexplained = shortage !== undefined && !isExplained()
   if (shortage === undefined || !isDue || isExplained()) return
   const candidates: Candidate[] = []
+  const disk: ShortDisk = { shortage, devices, imageDirectory: pressure.dockerDirectories().images }
   for (const pod of evictablePods(state, options))
-    if (!isBoundByData(pod)) candidates.push({ pod, usedBytes: await measureFreed(pod, shortage, pressure, options) })
+    if (!isBoundByData(pod)) candidates.push({ pod, usedBytes: await measureFreed(pod, disk, options) })
   const victim = chooseDiskVictim(candidates, shortage)
   if (victim === undefined || isExplained()) return
   state.victim = { uid: uidOf(victim.pod), awaitedUntilMs: performance.now() + scaledTimeout(VICTIM_WAIT_MS) }
@@ -221,23 +230,22 @@ async function relievePressure(
 /** What the pod's eviction frees on the disk that is short. A pod that is too large to measure counts as the largest. */
 async function measureFreed(
   pod: Readonly<Pod>,
-  shortage: Shortage,
-  pressure: PressureMonitor,
+  { shortage, devices, imageDirectory }: ShortDisk,
   options: EvictionOptions,
 ): Promise<number> {
   const { dataDir } = options
   const observed = observedOf(uidOf(pod), options)
-  const { images } = pressure.dockerDirectories()
+  const isShort = async (path: string): Promise<boolean> => devices.includes(await findDevice(path))
   try {
-    const shortDevices = await listShortDevices(shortage, pressure, options)
-    const isShort = async (path: string): Promise<boolean> => shortDevices.includes(await findDevice(path))
     if (SIGNALS[shortage.signal].resource === 'inodes') {
       let inodes = 0
       for (const path of listEphemeralDirectories(pod, observed, dataDir))
         if (await isShort(path)) inodes += await directoryInodes(path, options.signal)
       return inodes
     }
-    const containers = (await isShort(images)) ? await containerUsage(observed, options) : new Map<string, number>()
+    const containers = (await isShort(imageDirectory))
+      ? await containerUsage(observed, options)
+      : new Map<string, number>()
     const volumes = (await isShort(dataDir)) ? (pod.spec.volumes ?? []) : []
     return totalBytes({ containers, emptyDirs: await emptyDirUsage(pod, volumes, options) })
   } catch (error) {

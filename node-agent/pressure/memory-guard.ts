@@ -3,6 +3,7 @@
  * names the workload that the kernel has killed.
  */
 import { BACKGROUND_SLICE, WORKLOAD_SLICE } from '../../lib/os/slices.ts'
+import { once } from '../../lib/util/memoize.ts'
 import { pressureMessage } from '../pods/pressure/policy.ts'
 import { formatAmount } from '../pods/pressure/thresholds.ts'
 import { measureMemoryVolumes } from '../pods/volumes/in-memory.ts'
@@ -35,6 +36,9 @@ interface MemoryUser extends Measured {
   readonly filledVolume?: string | undefined
 }
 
+/** Measures all workloads at its first call in a check, and returns that result from then on. */
+type Measure = () => readonly MemoryUser[]
+
 /** The workload that ranked first while memory was falling fast. */
 interface Suspect {
   readonly workload: Measured
@@ -62,7 +66,7 @@ const IDLE_SHORTAGE_MS = 500
 export class MemoryGuard {
   readonly #tools: GuardTools
   #stalls: { readonly atMs: number; readonly totalsMs: readonly number[]; readonly share: number } | undefined
-  /** When memory became low. */
+  /** How memory was divided when it became low. */
   #onset: MemorySplit | undefined
   /** What each workload used then, or up to a minute ago. */
   #baseline: { readonly atMs: number; readonly used: ReadonlyMap<string, number> } | undefined
@@ -83,8 +87,9 @@ export class MemoryGuard {
     if (this.#suspect || memory.available < SUSPECT_LEVEL || isMemoryLow(memory)) this.#pollKernelKills()
     else this.#oomKills = undefined
     this.#reportKernelKill()
-    this.#noteSuspect(memory, nowMs)
-    if (isMemoryLow(memory)) this.#checkLowMemory({ ...memory, stallShare: this.#measureStalls(nowMs) }, nowMs)
+    const measure: Measure = once(() => this.#measure())
+    this.#noteSuspect(memory, measure, nowMs)
+    if (isMemoryLow(memory)) this.#checkLowMemory({ ...memory, stallShare: this.#measureStalls(nowMs) }, measure, nowMs)
     else this.#forgetLowMemory()
   }
 
@@ -132,12 +137,12 @@ export class MemoryGuard {
     return this.#stalls.share
   }
 
-  #checkLowMemory(memory: MemoryState, nowMs: number): void {
+  #checkLowMemory(memory: MemoryState, measure: Measure, nowMs: number): void {
     const shortage = findMemoryShortage(memory)
     this.#shortSinceMs = shortage ? (this.#shortSinceMs ?? nowMs) : undefined
-    if (shortage && nowMs >= this.#waitsUntilMs) this.#relieve(shortage, memory)
+    if (shortage && nowMs >= this.#waitsUntilMs) this.#relieve(shortage, memory, measure)
     if (this.#baseline && nowMs - this.#baseline.atMs < GROWTH_WINDOW_MS) return
-    const measured = this.#measure()
+    const measured = measure()
     this.#onset ??= splitMemory(memory, measured)
     this.#baseline = { atMs: nowMs, used: new Map(measured.map((each) => [keyOfSubject(each.subject), each.used])) }
   }
@@ -155,10 +160,10 @@ export class MemoryGuard {
     return true
   }
 
-  #relieve(shortage: MemoryShortage, memory: MemoryState): void {
+  #relieve(shortage: MemoryShortage, memory: MemoryState, measure: Measure): void {
     const { workloads } = this.#tools
     const { available, capacity, threshold } = memory
-    const consumers = this.#measure().map((each) => ({ ...each, isGrowing: this.#isGrowing(each) }))
+    const consumers = measure().map((each) => ({ ...each, isGrowing: this.#isGrowing(each) }))
     const isHostCause = this.#onset !== undefined && hasHostGrown(this.#onset, splitMemory(memory, consumers))
     const verdict = chooseForMemory(consumers, shortage, capacity, isHostCause)
     const isUrgent = verdict !== undefined || shortage === 'Exhausted'
@@ -209,12 +214,12 @@ export class MemoryGuard {
   }
 
   /** A fast leak can reach the budget between two checks. By then its cgroup is gone, so it is measured beforehand. */
-  #noteSuspect({ available, capacity }: MemoryLevel, nowMs: number): void {
+  #noteSuspect({ available, capacity }: MemoryLevel, measure: Measure, nowMs: number): void {
     const { cgroups } = this.#tools.workloads
     const isFalling = this.#lastAvailable - available >= MIN_GROWTH_BYTES
     this.#lastAvailable = available
     if (!isFalling || available >= SUSPECT_LEVEL || nowMs < this.#waitsUntilMs) return
-    const unlimited = this.#measure().filter(({ largest }) => readMemoryLimit(cgroups, largest.group) >= capacity)
+    const unlimited = measure().filter(({ largest }) => readMemoryLimit(cgroups, largest.group) >= capacity)
     const [workload] = rankConsumers(unlimited, capacity)
     this.#suspect = workload && { workload, atMs: nowMs, isKillSeen: false }
   }

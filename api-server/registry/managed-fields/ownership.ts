@@ -2,10 +2,12 @@
  * Tracks field ownership in `metadata.managedFields`. The list is removed from the object during validation and
  * comparison, because the server maintains it and it is often larger than the rest. Pure functions.
  */
+
 import type { ApiObject, Kind, Metadata } from '../../../crds/kind/kind.ts'
 import { isRecord } from '../../../crds/kind/record.ts'
 import { countValues } from '../../../lib/encoding/json-scan.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
+import { once } from '../../../lib/util/memoize.ts'
 import { badRequest, invalidRequest, type StatusError } from '../errors.ts'
 import { timestamp } from '../prepare.ts'
 import { type Comparison, compare, isEmptyComparison } from './compare.ts'
@@ -86,14 +88,6 @@ export function recordOwnership(ownership: Ownership = BY_SERVER, write: Write, 
   const list = entries ?? storedFields()
   if (list.length > 0) write.after.metadata = { managedFields: list as Entry[], ...write.after.metadata }
   return false
-}
-
-function once<T>(compute: () => T): () => T {
-  let cached: { readonly value: T } | undefined
-  return () => {
-    cached ??= { value: compute() }
-    return cached.value
-  }
 }
 
 function sameOwnership(held: readonly Entry[], entries: readonly Entry[]): boolean {
