@@ -118,7 +118,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
   const workloads = createWorkloads(options, manager)
   const diskWriters = new DiskGuard({ ...machineOptions, workloads, pressure, offenders, listCopies: records.list })
-  const podHistory = { identities, logArchive, diskWriters, onVolumeSize: usage.sizes.setVolume }
+  const podHistory = { identities, logArchive, diskWriters, offenders, onVolumeSize: usage.sizes.setVolume }
   const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, ...podHistory, copies })
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()

@@ -10,7 +10,8 @@ import type { LoadedImages } from '../images/index.ts'
 import type { LogArchive } from '../logs/archive.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../network-policy/index.ts'
-import type { DiskWriters } from '../pressure/disk/holds.ts'
+import type { DiskWriters } from '../pressure/holds.ts'
+import type { Offenders } from '../pressure/offenders.ts'
 import type { PodControl } from '../pressure/workloads.ts'
 import type { MachineServices } from '../services/index.ts'
 import type { ConnectToServer } from './api-upstreams.ts'
@@ -45,6 +46,7 @@ export interface ReconcilerOptions {
   /** Without it, pods are evicted only for exceeding their own limits. */
   readonly pressure?: PressureMonitor
   readonly diskWriters?: DiskWriters
+  readonly offenders?: Pick<Offenders, 'findPodBackoff' | 'subscribe'>
   /** Whether the machine has the slices of lib/os/slices.ts. */
   readonly isConfined?: boolean
   /** Called with undefined while there is no connection to Docker. */

@@ -138,9 +138,7 @@ async function withEngine(
   const workers = new Map<string, PodWorkerState>()
   const images = createImageCleaner(engine, options.dataDir, options.log, options.loadedImages)
   const tools = createTools({ engine, images, files }, options, workers, leaving.signal)
-  const unsubscribes = [options.network, options.pressure, options.diskWriters].map((each) =>
-    each?.subscribe(loop.wake),
-  )
+  const unsubscribes = [options.network, options.pressure, options.offenders].map((each) => each?.subscribe(loop.wake))
   const observed = () => rounds.observed
   options.onPodControl?.({
     list: pods.listAllocated,

@@ -152,7 +152,7 @@ function syncPod(
   pod: Readonly<Pod>,
   observed: ObservedPod,
   memory: PodWorkerState,
-  { pods, writer, loop, address, network, policies, diskFailure, diskWriters }: ReconcilerOptions,
+  { pods, writer, loop, address, network, policies, diskFailure, diskWriters, offenders }: ReconcilerOptions,
   tools: Tools,
 ): number {
   const { startFailures, backoffsMs, resizeFailures, terminationMessages, evictionMessage, isPressureVictim } = memory
@@ -171,7 +171,7 @@ function syncPod(
     terminationMessages,
     evictionMessage,
     isPressureVictim,
-    hold: isResumable(pod, observed) ? diskWriters?.findHold(pod) : undefined,
+    hold: isResumable(pod, observed) ? (diskWriters?.findHold(pod) ?? offenders?.findPodBackoff(pod)) : undefined,
     isShutdownVictim: tools.records.isShutdownVictim(uidOf(pod)),
     unmountedData: tools.files.unmountedData(uidOf(pod)),
     deletedAtMs,

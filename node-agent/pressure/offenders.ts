@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import { formatUse, Offender } from '../../crds/machine/offenders.ts'
+import { formatUse, type Offender } from '../../crds/machine/offenders.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { parseUnit } from '../../crds/unit/unit-syntax.ts'
 import { backoffMs } from '../../lib/async/backoff.ts'
@@ -14,26 +14,10 @@ import { limiter } from '../../lib/async/limiter.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { isUnstored, readRecordFile, writeRecordFile } from '../data-copies/record-files.ts'
-import { FilledLocation, type PodHold } from './disk/holds.ts'
+import { Entry, type FilledLocation, type HoldKind, holdKindOf, type PodHold } from './holds.ts'
 import { keyOfSubject, nameWorkload, objectOf, type Subject, templateOf } from './subjects.ts'
 
 export type Offense = Pick<Offender, 'container' | 'volume' | 'claim' | 'directory' | 'resource' | 'used' | 'action'>
-
-const Entry = z.object({
-  offender: Offender,
-  isUnit: z.boolean(),
-  subjectKey: z.string(),
-  template: z.string(),
-  /** When the machine last acted, by the wall clock. */
-  atMs: z.number(),
-  /** How often the workload had been killed or stopped in a row before. */
-  repeats: z.number(),
-  /** Since when no pod or Unit of its template has been on the machine. */
-  absentSinceMs: z.number().optional(),
-  /** Present while the workload waits for room on a disk. */
-  filled: FilledLocation.optional(),
-})
-export type Entry = Readonly<z.output<typeof Entry>>
 
 export interface Backoff {
   readonly message: string
@@ -61,6 +45,10 @@ const REPORT_MS = 3_600_000
 const SUCCESSION_MS = 60_000
 const MAX_REPORTS = 20
 const MAX_ENTRIES = 200
+const POD_BACKOFFS: Readonly<Partial<Record<HoldKind, Pick<PodHold, 'reason' | 'discards'>>>> = {
+  LosesMemoryVolumes: { reason: 'MemoryExhausted', discards: false },
+  LosesStorage: { reason: 'DiskExhausted', discards: true },
+}
 
 export async function openOffenders(options: OffendersOptions): Promise<Offenders> {
   const path = join(options.dataDir, 'agent', 'offenders.json')
@@ -106,21 +94,22 @@ export class Offenders {
   /** The reports for the Machine's status. That of a stopped workload ends when it is released. */
   list(): Offender[] {
     const present = [...this.#entries.values()].filter(({ absentSinceMs }) => absentSinceMs === undefined)
-    const current = present.filter(({ offender, filled }) => offender.action !== 'Stopped' || filled)
+    const current = present.filter((entry) => holdKindOf(entry) !== 'Released')
     return current.map(({ offender }) => offender).slice(-MAX_REPORTS)
   }
 
   /** The entries of the workloads that are stopped, or in their backoff. */
   listHeld(): Entry[] {
-    return [...this.#entries.values()].filter((entry) => entry.filled || this.findBackoff(entry))
+    return [...this.#entries.values()].filter((entry) => holdKindOf(entry) === 'AwaitsRoom' || this.findBackoff(entry))
   }
 
-  findBackoff({ offender, atMs, repeats, filled }: Entry): Backoff | undefined {
-    const { action } = offender
+  findBackoff(entry: Entry): Backoff | undefined {
+    const { offender, atMs, repeats } = entry
+    const kind = holdKindOf(entry)
+    if (kind === 'Throttled' || kind === 'Released') return undefined
     const delayMs = backoffMs(BACKOFF, repeats)
-    const isReleased = action === 'Stopped' && filled === undefined
     // The clock may have been set back.
-    if (action === 'Throttled' || isReleased || Math.abs(this.#nowMs() - atMs) >= delayMs) return undefined
+    if (Math.abs(this.#nowMs() - atMs) >= delayMs) return undefined
     const message = `killed, because it used ${formatUse(offender)}; it restarts after ${delayMs / 1_000} s`
     return { message, untilMs: atMs + delayMs }
   }
@@ -134,15 +123,13 @@ export class Offenders {
     return entry && !runsOnce(unit) ? this.findBackoff(entry)?.message : undefined
   }
 
-  /** A pod that has filled its own storage restarts as a whole, without it. A killed container has its own backoff. */
+  /** Why the pod must not run, if it restarts as a whole. The disk guard knows which pods wait for room. */
   findPodBackoff(pod: Readonly<Pod>): PodHold | undefined {
     const subjectKey = keyOfSubject({ pod })
     for (const entry of this.listHeld().filter((each) => each.subjectKey === subjectKey)) {
-      const { action, resource, volume } = entry.offender
-      const discards = resource === 'disk' || resource === 'inodes'
-      const backoff = action === 'Killed' && (discards || volume !== undefined) ? this.findBackoff(entry) : undefined
-      const reason = discards ? 'DiskExhausted' : 'MemoryExhausted'
-      if (backoff) return { reason, message: backoff.message, restartsAtMs: backoff.untilMs, discards }
+      const effect = POD_BACKOFFS[holdKindOf(entry)]
+      const backoff = this.findBackoff(entry)
+      if (effect && backoff) return { ...effect, message: backoff.message, restartsAtMs: backoff.untilMs }
     }
     return undefined
   }
@@ -190,14 +177,14 @@ export class Offenders {
 
   /** Throttling is reported once, and must not end the backoff of a kill. */
   #continuesThrottling(key: string, earlier: Entry): boolean {
-    if (earlier.offender.action !== 'Throttled') return this.findBackoff(earlier) !== undefined
+    if (holdKindOf(earlier) !== 'Throttled') return this.findBackoff(earlier) !== undefined
     this.#entries.set(key, { ...earlier, atMs: this.#nowMs() })
     return true
   }
 
   /** A kill during the backoff is of a process that systemd had restarted before the agent stopped the Unit. */
   #countRepeats(earlier: Entry | undefined): number {
-    if (earlier === undefined || earlier.offender.action === 'Throttled') return 0
+    if (earlier === undefined || holdKindOf(earlier) === 'Throttled') return 0
     if (this.#nowMs() - earlier.atMs > BACKOFF_RESET_MS) return 0
     return this.findBackoff(earlier) ? earlier.repeats : earlier.repeats + 1
   }
@@ -228,8 +215,8 @@ function runsOnce({ spec }: Readonly<Unit>): boolean {
 
 /** Returns the same entry if nothing has changed, and undefined if it has expired. */
 function age(entry: Entry, isPresent: boolean | undefined, nowMs: number): Entry | undefined {
-  const { atMs, absentSinceMs, filled } = entry
-  if (filled === undefined && nowMs - atMs > REPORT_MS) return undefined
+  const { atMs, absentSinceMs } = entry
+  if (holdKindOf(entry) !== 'AwaitsRoom' && nowMs - atMs > REPORT_MS) return undefined
   if (absentSinceMs === undefined) return isPresent === false ? { ...entry, absentSinceMs: nowMs } : entry
   if (isPresent) return { ...entry, absentSinceMs: undefined }
   return nowMs - absentSinceMs < SUCCESSION_MS ? entry : undefined

@@ -16,11 +16,11 @@ import { uidOf } from '../../bound-objects.ts'
 import { type DiskLevel, keyOfLevel } from '../../pods/pressure/levels.ts'
 import { MONITOR_INTERVAL_MS, type PressureMonitor } from '../../pods/pressure/monitor.ts'
 import { isCritical, pressureMessage } from '../../pods/pressure/policy.ts'
-import type { Entry, Offense } from '../offenders.ts'
+import { type DiskWriters, type Entry, type HoldKind, holdKindOf, type PodHold } from '../holds.ts'
+import type { Offense } from '../offenders.ts'
 import { keyOfSubject, type Subject, templateOf } from '../subjects.ts'
 import type { GuardTools } from '../workloads.ts'
 import { Gauge } from './gauge.ts'
-import type { DiskWriters, PodHold } from './holds.ts'
 import {
   directoryOf,
   findFilledDevice,
@@ -50,6 +50,7 @@ const MIN_CHECK_MS = { moving: 250, still: 1_000 } as const
 /** A writer gets no grace period if the disk would be full this soon. */
 const KILL_WITHIN_MS = 10_000
 const WALK_CONCURRENCY = 3
+const DISK_HOLDS: readonly HoldKind[] = ['AwaitsRoom', 'LosesStorage']
 
 export class DiskGuard implements Runnable, DiskWriters {
   readonly name = 'disk writers'
@@ -80,7 +81,7 @@ export class DiskGuard implements Runnable, DiskWriters {
 
   /** A hold extends to the pods that replace the writer or share its volume, unless their template has changed. */
   findHold(pod: Readonly<Pod>): PodHold | undefined {
-    const { machineName, offenders } = this.#options
+    const { machineName } = this.#options
     for (const { subjectKey, template, filled } of this.#listHeld()) {
       if (filled === undefined || template !== templateOf({ pod })) continue
       if (subjectKey !== uidOf(pod) && !mountsFilled(pod, filled)) continue
@@ -88,7 +89,7 @@ export class DiskGuard implements Runnable, DiskWriters {
       const message = level ? describeHold({ pod }, filled, level, machineName) : filled.message
       return { reason: 'DiskExhausted', message }
     }
-    return offenders.findPodBackoff(pod)
+    return undefined
   }
 
   /** Ephemeral storage is always on a disk of the agent or of Docker. */
@@ -96,12 +97,8 @@ export class DiskGuard implements Runnable, DiskWriters {
     return this.#listHeld().some(({ filled }) => !filled || devices.includes(this.#awaited.get(filled.path)?.device))
   }
 
-  subscribe(onChange: () => void): () => void {
-    return this.#options.offenders.subscribe(onChange)
-  }
-
   #listHeld(): Entry[] {
-    return this.#options.offenders.listHeld().filter(({ offender }) => ['disk', 'inodes'].includes(offender.resource))
+    return this.#options.offenders.listHeld().filter((entry) => DISK_HOLDS.includes(holdKindOf(entry)))
   }
 
   /** Resolves with the delay until the next check. */

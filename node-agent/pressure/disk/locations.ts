@@ -14,9 +14,9 @@ import { latestRuns } from '../../pods/observed-pod.ts'
 import { containersOf, type PodVolume } from '../../pods/plan.ts'
 import { findUpperDirectory, listEphemeralDirectories } from '../../pods/pressure/usage.ts'
 import { requireResponsive } from '../../pods/volumes/responsive.ts'
+import type { FilledLocation } from '../holds.ts'
 import type { Subject } from '../subjects.ts'
 import type { Workloads } from '../workloads.ts'
-import type { FilledLocation } from './holds.ts'
 import type { Measurable } from './policy.ts'
 
 /** A place that a workload writes to, as its spec or its processes name it. */

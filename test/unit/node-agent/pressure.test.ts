@@ -2,6 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { openOffenders } from '../../../node-agent/pressure/offenders.ts'
 import {
@@ -174,6 +175,37 @@ test('a Unit that runs once is named, but not started again', async () => {
   offenders.report({ unit: migration }, KILLED)
   assert.equal([offenders.list().length, offenders.findUnitHold(migration)], [1, undefined])
   await offenders.flush()
+})
+
+test('each stored offense holds its pod in its own way', async () => {
+  const { time, dataDir, open } = createRecord()
+  const filled = { type: 'data', path: '/data', identity: '1 0', message: 'stopped' }
+  const offenses = {
+    throttled: { offender: { resource: 'tasks', action: 'Throttled' } },
+    container: { offender: KILLED },
+    tmpfs: { offender: { ...KILLED, volume: 'cache' } },
+    layer: { offender: { resource: 'inodes', action: 'Killed' } },
+    waiting: { offender: { resource: 'disk', action: 'Stopped' }, filled },
+    released: { offender: { resource: 'disk', action: 'Stopped' } },
+  }
+  const entries = Object.entries(offenses).map(([uid, details]) => {
+    const offender = { workload: uid, used: '1Gi', time: new Date(time.ms).toISOString(), ...details.offender }
+    return { ...details, offender, isUnit: false, subjectKey: uid, template: uid, atMs: time.ms, repeats: 0 }
+  })
+  mkdirSync(join(dataDir, 'agent'))
+  writeFileSync(join(dataDir, 'agent', 'offenders.json'), JSON.stringify(entries))
+  const offenders = await open()
+  const backoffs = Object.keys(offenses).flatMap((uid) => {
+    const hold = offenders.findPodBackoff({ metadata: { uid } } as Pod)
+    return hold ? `${uid} ${hold.reason} ${hold.discards}` : []
+  })
+  assert.equal(backoffs, ['tmpfs MemoryExhausted false', 'layer DiskExhausted true'])
+  const reported = offenders.list().map(({ workload }) => workload)
+  assert.equal(reported, ['throttled', 'container', 'tmpfs', 'layer', 'waiting'])
+  const listHeld = (): string[] => offenders.listHeld().map(({ subjectKey }) => subjectKey)
+  assert.equal(listHeld(), ['container', 'tmpfs', 'layer', 'waiting'])
+  time.ms += 10_000
+  assert.equal(listHeld(), ['waiting'])
 })
 
 test('a clock that is set back does not prolong a backoff', async () => {
