@@ -8,11 +8,12 @@ import * as z from 'zod'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { formatUse, type Offender } from '../../crds/machine/offenders.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { parseUnit } from '../../crds/unit/unit-syntax.ts'
+import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
 import { backoffMs } from '../../lib/async/backoff.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
+import { memoizeByObject } from '../../lib/util/memoize.ts'
 import { isUnstored, readRecordFile, writeRecordFile } from '../data-copies/record-files.ts'
 import { Entry, type FilledLocation, type HoldKind, holdKindOf, type PodHold } from './holds.ts'
 import { keyOfSubject, nameWorkload, objectOf, type Subject, templateOf } from './subjects.ts'
@@ -208,10 +209,10 @@ export class Offenders {
   }
 }
 
-function runsOnce({ spec }: Readonly<Unit>): boolean {
-  const settings = parseUnit(spec)
-  return settings.last('Service', 'Type') === 'oneshot' && (settings.last('Service', 'Restart') ?? 'no') === 'no'
-}
+const runsOnce = memoizeByObject(({ spec }: Readonly<Unit>): boolean => {
+  const settings = parseValidUnit(spec)
+  return settings?.last('Service', 'Type') === 'oneshot' && (settings.last('Service', 'Restart') ?? 'no') === 'no'
+})
 
 /** Returns the same entry if nothing has changed, and undefined if it has expired. */
 function age(entry: Entry, isPresent: boolean | undefined, nowMs: number): Entry | undefined {

@@ -177,6 +177,14 @@ test('a Unit that runs once is named, but not started again', async () => {
   await offenders.flush()
 })
 
+test('a Unit whose file has become invalid is held like any other', async () => {
+  const offenders = await createRecord().open()
+  const invalid = unitOf('a.service', { content: '[Service\n' })
+  offenders.report({ unit: invalid }, KILLED)
+  assert.match(offenders.findUnitHold(invalid) ?? '', 'restarts after 10 s')
+  await offenders.flush()
+})
+
 test('each stored offense holds its pod in its own way', async () => {
   const { time, dataDir, open } = createRecord()
   const filled = { type: 'data', path: '/data', identity: '1 0', message: 'stopped' }
