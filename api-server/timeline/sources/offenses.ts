@@ -38,9 +38,10 @@ export function findOffense(exit: ObservedExit, related: RelatedObjects): Promis
   return waitFor(find, { what: 'a report of the machine', timeoutMs, everyMs: 100 }).catch(() => undefined)
 }
 
-function explains({ workload, container, action, time }: Offender, exit: ObservedExit): boolean {
-  // A Unit's exit has no container, although its report may name one.
-  const isOtherContainer = container !== undefined && exit.container !== undefined && container !== exit.container
+function explains({ workload, container, volume, action, time }: Offender, exit: ObservedExit): boolean {
+  // A pod that has filled a volume in memory is killed as a whole. A Unit's exit has no container.
+  const killed = volume === undefined ? container : undefined
+  const isOtherContainer = killed !== undefined && exit.container !== undefined && killed !== exit.container
   if (workload !== exit.workload || isOtherContainer) return false
   const delayMs = Date.parse(exit.time ?? '') - Date.parse(time)
   // A stopped workload has a grace period, and is reported until it starts again.

@@ -157,6 +157,8 @@ test('the timeline distinguishes a kill by the machine from a crash, even if the
     ['leak', { container: 'app' }, "was killed for using up a machine's memory"],
     ['forks', { resource: 'tasks', used: '1900' }, "was killed for using up a machine's tasks"],
     ['writer', { resource: 'inodes', used: '9000', action: 'Stopped' }, 'was stopped for filling a disk'],
+    ['cache', { container: 'other', volume: 'cache' }, "was killed for using up a machine's memory"],
+    ['neighbor', { container: 'other' }, 'crashed'],
     ['later', { time: new Date(Date.now() - 60_000).toISOString() }, 'crashed'],
   ]
   for (const [name, offense, summary] of cases) {
