@@ -21,6 +21,7 @@ type Queue = Readonly<Record<(typeof SETTINGS)[number], string>>
 
 const DISKS = '/sys/block'
 const WORKLOAD_WEIGHT = `/sys/fs/cgroup/${WORKLOAD_SLICE}/io.bfq.weight`
+const DEFAULT_WEIGHT = 'default 100\n'
 const ADMINISTRATOR_RULES = '/etc/udev/rules.d'
 /** The previous settings by disk. A disk is configured once in a boot, so that a later change by hand lasts. */
 const RECORD = '/run/flotilla-disk-queues.json'
@@ -45,7 +46,14 @@ export function diskQueueRunnables({ driver, isTemporary, log }: DiskQueueOption
   const managesHardware = existsSync('/run/udev/control') && !existsSync('/run/systemd/container')
   if (driver.kind !== 'system' || isTemporary || !managesHardware || !isCgroupV2()) return []
   const start = async (signal: AbortSignal): Promise<void> => {
-    const configure = (): Promise<void> => configureDisks(log).then(() => applyWeights(signal))
+    let hasReloaded = false
+    const configure = async (): Promise<void> => {
+      await configureDisks(log)
+      // A second reload would change nothing: the administrator may have chosen the default weight.
+      if (hasReloaded || !readTextOrEmpty(WORKLOAD_WEIGHT).startsWith(DEFAULT_WEIGHT)) return
+      await applyWeights(signal)
+      hasReloaded = true
+    }
     do await configure().catch((err) => log.warn({ err }, 'failed to configure the queues of disks'))
     while (await sleep(systemClock, CHECK_INTERVAL_MS, signal))
   }
@@ -72,7 +80,6 @@ async function configureDisks(log: Logger): Promise<void> {
 
 /** The cgroups have files for BFQ's weights only once its module is loaded. A reload makes systemd write them. */
 async function applyWeights(signal: AbortSignal): Promise<void> {
-  if (!readTextOrEmpty(WORKLOAD_WEIGHT).startsWith('default 100\n')) return
   await runOrThrow('systemctl', ['daemon-reload'], { env: process.env, timeoutMs: RELOAD_TIMEOUT_MS, signal })
 }
 
