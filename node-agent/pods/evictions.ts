@@ -212,7 +212,7 @@ async function relievePressure(
   const devices = shortage ? await listShortDevices(shortage, pressure, options) : []
   // While the writer is stopped, the disk fills no further, and the other pods are not the cause.
   const isExplained = (): boolean => options.diskWriters?.hasHolds(devices) ?? false
-  // The disk guard gets one interval to find a writer, which must stay on the machine.
+  // An evicted writer would fill another machine. The disk guard finds it by comparing samples, which takes time.
   const isDue = state.wasUnexplained || options.diskWriters === undefined
   state.wasUnexplained = shortage !== undefined && !isExplained()
   if (shortage === undefined || !isDue || isExplained()) return

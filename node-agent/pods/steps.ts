@@ -165,7 +165,7 @@ async function removeContainer(
   await engine.remove(id)
 }
 
-/** The containers go last, because the step is planned again for as long as one is left. */
+/** The containers are removed last, because an interrupted step is repeated only while one is left. */
 async function discard(pod: Readonly<Pod>, ids: readonly string[], tools: StepDependencies): Promise<void> {
   await tools.clearEmptyDirs(pod)
   for (const id of ids) {

@@ -189,7 +189,7 @@ export class MemoryGuard {
     this.#reportKill(consumer, filledVolume)
   }
 
-  /** Growth shows from the second check on. A workload that has started since the first has grown from nothing. */
+  /** False until there is a baseline. A workload that has started since the baseline has grown from zero. */
   #isGrowing({ subject, used }: Measured): boolean {
     if (this.#baseline === undefined) return false
     return used - (this.#baseline.used.get(keyOfSubject(subject)) ?? 0) >= MIN_GROWTH_BYTES

@@ -13,7 +13,7 @@ import { splitUnitName } from './unit-name.ts'
 /** It sorts first, so that the Unit's and the host's drop-ins override it. */
 const CONFINEMENT_DROP_IN = '00-flotilla-confinement.conf'
 
-/** An operator needs SSH most when the machine is overloaded. */
+/** An operator needs SSH most when the machine is overloaded. It is not an essential unit, so a Unit may replace it. */
 const SSH_SERVERS = /^sshd?(?:@.*)?\.service$/
 const UNIT_DIRECTORIES = ['/etc', '/run', '/usr/lib'].flatMap((root) => [
   `${root}/systemd/system`,

@@ -87,7 +87,7 @@ function adviseOnDisk(subject: PartialObject, { action, claim, directory }: Offe
 }
 
 function adviseOnMemory(subject: PartialObject, { container: name, volume }: Offender): string {
-  // The files outlast each run of the container, and so its limit.
+  // A container's memory limit stops counting these files when the container restarts.
   if (volume !== undefined && isComposeObject(subject))
     return 'to set a limit, give its tmpfs a size in its Compose file'
   if (volume !== undefined) return `to set a limit, give its volume ${volume} a sizeLimit that fits the machine`

@@ -180,7 +180,7 @@ async function findDevice({ descriptor, containerPid }: Target, { dev }: Stats):
   return layer === undefined ? dev : (await stat(layer)).dev
 }
 
-/** A file may be deleted while it is open, so its directory stands for its disk. */
+/** A file may be deleted while it is open, so its disk is found through its directory. */
 export function directoryOf({ type, path }: FilledLocation): string {
   return type === 'file' ? dirname(path) : path
 }

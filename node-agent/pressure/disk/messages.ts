@@ -19,7 +19,7 @@ export function describeHold(subject: Subject, location: Target, level: Level, m
 function adviseOnFiles(subject: Subject, { type, path, claim }: Target, machineName: string): string {
   const onMachine = `flotilla exec ${machineName} --`
   if (type === 'journal') return `"${onMachine} journalctl --rotate --vacuum-size=100M"`
-  // A single file may be a database, so no command that deletes it is offered for copying.
+  // A single file may be a database, so the suggested command does not name it.
   if (type === 'file') return `"${onMachine} rm FILE" for files that you do not need`
   const asAdministrator = `"${onMachine} rm -r ${path}/FILE"`
   if ('unit' in subject || claim === undefined) return asAdministrator
