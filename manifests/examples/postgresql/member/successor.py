@@ -3,9 +3,10 @@ from handover import Handover
 
 
 def attach_handover(handover: Handover) -> None:
+    # Patroni's modules import each other, and load only if its package `postgresql` comes before `ha`.
+    from patroni.postgresql.sync import SyncHandler
     from patroni.dcs import Cluster
     from patroni.ha import Ha
-    from patroni.postgresql.sync import SyncHandler
 
     initialize = Ha.__init__
     current_state = SyncHandler.current_state
