@@ -71,6 +71,8 @@ const MAX_EXEC_LENGTH = 6 * 2 ** 20
 /** The kubelet's log rotation defaults. The agent reads the files, so daemon.json must not enable compression. */
 const LOG_FILES = { 'max-size': String(10 * 2 ** 20), 'max-file': '5', compress: 'false' }
 export const MAX_LOG_FILES = Number(LOG_FILES['max-file'])
+/** For containers without output. Docker's default driver could fail their start, as fluentd does without its collector. */
+export const NO_LOGS = { Type: 'none', Config: {} }
 /** runc passes these to systemd, which then sets `memory.oom.group`. Docker before 24 ignores annotations. */
 const OOM_POLICY_ANNOTATIONS = {
   'org.systemd.property.OOMPolicy': "'kill'",
@@ -118,6 +120,7 @@ export function sandboxOptions(
       NetworkMode: onHost ? 'host' : address ? 'none' : DEFAULT_DOCKER_NETWORK,
       IpcMode: spec.hostIPC ? 'host' : 'shareable',
       PortBindings: bindings,
+      LogConfig: NO_LOGS,
       CapDrop: ['ALL'],
       ...(isUnfiltered && { SecurityOpt: ['seccomp=unconfined'] }),
       ReadonlyRootfs: true,

@@ -4,6 +4,7 @@
  */
 import { chmod, mkdir, stat } from 'node:fs/promises'
 import type { ContainerCreateOptions, MountSettings } from 'dockerode'
+import { NO_LOGS } from '../container-options.ts'
 import { call, type Engine } from '../engine.ts'
 
 export const FILL_CONTAINER_PREFIX = 'flotilla_fill_'
@@ -40,7 +41,7 @@ export async function copyFromImage(engine: Engine, copy: ImageCopy): Promise<bo
     Image: imageId,
     Entrypoint: ['never-started'],
     NetworkDisabled: true,
-    HostConfig: { NetworkMode: 'none', Mounts: [mount] },
+    HostConfig: { NetworkMode: 'none', LogConfig: NO_LOGS, Mounts: [mount] },
   }
   await removeCopyContainer(engine, uid)
   try {

@@ -4,6 +4,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { NO_LOGS } from '../container-options.ts'
 import { call, type Engine, EngineUnavailableError, openEngine } from '../engine.ts'
 import { faultDelay } from '../fault-delay.ts'
 import { ensureIntactSandboxImage } from '../images.ts'
@@ -114,7 +115,7 @@ export async function runTestSandbox(options: Pick<ReconcilerOptions, 'socketPat
       Image: SANDBOX_IMAGE,
       Labels: { [TEST_LABEL]: 'true' },
       NetworkDisabled: true,
-      HostConfig: { NetworkMode: 'none', CapDrop: ['ALL'], ReadonlyRootfs: true },
+      HostConfig: { NetworkMode: 'none', LogConfig: NO_LOGS, CapDrop: ['ALL'], ReadonlyRootfs: true },
     })
     await engine.start(id)
     await engine.inspect(id)
