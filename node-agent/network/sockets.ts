@@ -1,4 +1,5 @@
 /** Lists and aborts the IPv4 TCP sockets of the machine and of its containers. */
+import { retry } from '../../lib/async/retry.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { BRIDGE, isDockerBridge } from './names.ts'
 
@@ -36,6 +37,7 @@ export const LARGE_OUTPUT = { maxOutputBytes: 256 * 1024 * 1024 }
 const STATES = ['established', 'syn-sent', 'fin-wait-1', 'fin-wait-2', 'close-wait'].flatMap((name) => ['state', name])
 /** The kernel limits the size of a filter. */
 const SOCKETS_PER_FILTER = 100
+const SCAN_ATTEMPTS = 10
 
 export function formatPair({ local, remote }: SocketPair): string {
   return `${local} ${remote}`
@@ -45,13 +47,19 @@ export function formatPair({ local, remote }: SocketPair): string {
 export async function listContainerNamespaces(): Promise<NetworkNamespace[]> {
   const links: Link[] = JSON.parse(await runOrThrow('ip', ['-json', 'link', 'show', 'type', 'veth']))
   const bridges = new Map(links.map((link) => [String(link.link_netnsid), link.master]))
-  const listing = await runOrThrow('lsns', ['--type', 'net', '--noheadings', '--raw', '--output', 'NETNSID,PID'])
+  const listing = await scanNamespaces()
   return listing.split('\n').flatMap((line) => {
     const [id = '', pid] = line.split(' ')
     const bridge = bridges.get(id) ?? ''
     const isPod = bridge === BRIDGE
     return pid && (isPod || isDockerBridge(bridge)) ? [{ pid, isPod }] : []
   })
+}
+
+/** Before util-linux 2.41, lsns can exit with status 1 if any process exits during its scan. */
+function scanNamespaces(): Promise<string> {
+  const scan = () => runOrThrow('lsns', ['--type', 'net', '--noheadings', '--raw', '--output', 'NETNSID,PID'])
+  return retry(scan, { attempts: SCAN_ATTEMPTS, isRetryable: (error) => String(error).includes(' failed (1): ') })
 }
 
 export async function listSockets(namespace: NetworkNamespace): Promise<TcpSocket[]> {
