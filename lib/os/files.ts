@@ -20,3 +20,9 @@ export function readTextOrEmpty(path: string): string {
     return ''
   }
 }
+
+/** Seconds with nine decimal places, as GNU's `stat --format %.9W` prints them. */
+export function formatBirthTime(birthTimeNs: bigint): string {
+  const digits = String(birthTimeNs).padStart(10, '0')
+  return `${digits.slice(0, -9)}.${digits.slice(-9)}`
+}

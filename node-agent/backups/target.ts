@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { access, mkdir, realpath, writeFile } from 'node:fs/promises'
+import { access, mkdir, realpath, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Writable } from 'node:stream'
 import type Docker from 'dockerode'
@@ -17,7 +17,7 @@ import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
-import { readTextOrEmpty } from '../../lib/os/files.ts'
+import { formatBirthTime, readTextOrEmpty } from '../../lib/os/files.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { requireMountedDisk } from '../data-copies/disks.ts'
 import { DOCKER_SOCKET, LABEL, openEngine } from '../pods/engine.ts'
@@ -178,10 +178,16 @@ async function requireCopyInPlace(copyName: string, { dataDir }: Host): Promise<
 }
 
 /** A recreated directory may get the same inode, but not the same birth time. Device numbers change with a reboot. */
-async function identifyState(directories: readonly string[], { name }: Host): Promise<string> {
-  // Where the birth time is unknown, Node.js may report the ctime instead, whereas stat prints 0.
-  const identities = await runOrThrow('stat', ['--format', '%i %.9W', ...directories.toSorted()])
-  return createHash('sha256').update(`${name}\n${identities}`).digest('hex').slice(0, 32)
+export async function identifyState(directories: readonly string[], { name }: Pick<Host, 'name'>): Promise<string> {
+  const identities = await Promise.all(directories.toSorted().map(identifyDirectory))
+  const lines = [name, ...identities].map((line) => `${line}\n`)
+  return createHash('sha256').update(lines.join('')).digest('hex').slice(0, 32)
+}
+
+/** Existing series depend on this format, which is that of GNU's `stat --format '%i %.9W'`. */
+async function identifyDirectory(path: string): Promise<string> {
+  const { ino, birthtimeNs } = await stat(path, { bigint: true })
+  return `${ino} ${formatBirthTime(birthtimeNs)}`
 }
 
 async function resolveAll(paths: readonly string[], { name }: Host): Promise<string[]> {
