@@ -15,7 +15,6 @@ from urllib.parse import urlsplit
 from history import CANNOT_REPLICATE, CANNOT_WRITE, History, Second
 from probes import LinkProbe, WriteProbe
 
-NAME = os.environ["PATRONI_NAME"]
 # Counts from the time that the standby's probe is overdue.
 STANDBY_REPLACEMENT_SECONDS = 3
 # Patroni needs up to two of its cycles to carry an offer through the API.
@@ -36,7 +35,8 @@ def run_at_most(seconds: float, task: Callable[[], None]) -> None:
 class Handover:
     """Durations are counted in rounds of one second, so that the time for which the pod was frozen does not count."""
 
-    def __init__(self, writes: WriteProbe) -> None:
+    def __init__(self, name: str, writes: WriteProbe) -> None:
+        self.name = name
         self.writes = writes
         # Patroni's state machine, once it runs.
         self.ha = None
@@ -66,7 +66,7 @@ class Handover:
                 log.exception("the handover check failed")
 
     def report(self) -> dict:
-        return {"name": NAME, "canWrite": self.writes.is_passing(), "offer": self.own_offer}
+        return {"name": self.name, "canWrite": self.writes.is_passing(), "offer": self.own_offer}
 
     def check(self, cluster) -> None:
         self.follow_members(cluster.members)
@@ -75,11 +75,11 @@ class Handover:
             self.history = History()
         failing_links = sum(failures > 0 for failures in self.link_failures.values())
         self.history.add(Second(self.find_fault(), failing_links))
-        self.publish_offer(is_successor=cluster.sync.matches(NAME))
+        self.publish_offer(is_successor=cluster.sync.matches(self.name))
         self.receive_offer([member for member in cluster.members if cluster.sync.matches(member.name)])
 
         # A primary that has restarted without the lock must be left to recover, in case its successor cannot take over.
-        is_leading = self.primary == NAME and (self.writes.is_primary or self.ha.has_lock(info=False))
+        is_leading = self.primary == self.name and (self.writes.is_primary or self.ha.has_lock(info=False))
         if not is_leading or self.ha.is_paused():
             return
         fault = self.history.find_lasting_fault()
@@ -89,10 +89,10 @@ class Handover:
         elif offer and self.history.is_worse_connected_than(offer) and not cluster.failover:
             log.warning("switching over to %s, which reaches more members", offer["from"])
             self.history = History()
-            self.ha.dcs.manual_failover(NAME, offer["from"])
+            self.ha.dcs.manual_failover(self.name, offer["from"])
 
     def follow_members(self, members: list) -> None:
-        others = [member for member in members if member.name != NAME and member.api_url]
+        others = [member for member in members if member.name != self.name and member.api_url]
         addresses = {member.name: urlsplit(member.api_url).hostname for member in others}
         for name, link in list(self.links.items()):
             if addresses.get(name) != link.address:
@@ -113,7 +113,7 @@ class Handover:
 
     def publish_offer(self, is_successor: bool) -> None:
         can_lead = is_successor and self.history.latest().fault is None
-        offer = {"from": NAME, "round": self.round, **self.history.summarize()}
+        offer = {"from": self.name, "round": self.round, **self.history.summarize()}
         self.own_offer = offer if can_lead else None
         # Patroni publishes its tags in the API. That costs a write in each cycle, and is needed only without a link.
         if can_lead and self.link_failures.get(self.primary):

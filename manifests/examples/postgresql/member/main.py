@@ -44,7 +44,7 @@ def main() -> None:
     # The directory is in memory.
     Path(os.environ["PATRONICTL_CONFIG_FILE"]).write_text(yaml.safe_dump(config))
 
-    handover = Handover(WriteProbe())
+    handover = Handover(os.environ["PATRONI_NAME"], WriteProbe())
     attach_handover(handover)
     handover.start()
     Monitor(passwords, application, handover).start()
