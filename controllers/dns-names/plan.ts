@@ -1,10 +1,12 @@
 /** Decides the next update of a DNSName's records, and what to report once none is left. Pure. */
 import type { DNSName, DNSNameReason } from '../../crds/dns/dns-name.ts'
+import { DNS_ADDRESS_LISTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import { listAddresses } from '../../crds/machine/public-address.ts'
 import type { Update } from '../../lib/dns/provider.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { chooseAddresses, type Fleet, isPublishable, readProxyState } from './addresses.ts'
-import { addressRecord, markerRecords, type Records, sortedValues } from './records.ts'
+import { type Records, sortedValues } from './records.ts'
+import { planUpdate } from './update.ts'
 
 export interface Observed {
   readonly name: Readonly<DNSName>
@@ -49,7 +51,7 @@ function planRecords(observed: Observed): Plan {
   }
 
   const recorded = name.status?.addresses ?? []
-  const known = new Set([...recorded, ...records.markedAddresses, ...fleet.machines.flatMap(listAddresses)])
+  const known = new Set([...recorded, ...records.addressLists.flat(), ...fleet.machines.flatMap(listAddresses)])
   const published = sortedValues(records.a).filter((address) => known.has(address))
   const isClaimed = records.owners.includes(ownerID) || recorded.length > 0
   const addresses = isClaimed ? published : []
@@ -59,7 +61,18 @@ function planRecords(observed: Observed): Plan {
 
   const wanted = chooseAddresses(name, published, fleet).addresses
   if (wanted.length === 0) return { ...describeNoAddress(observed), addresses }
-  const update = planUpdate(observed, published, wanted)
+  const mayLegacyLead = fleet.machines.some((machine) => !hasAgentFeature(machine, DNS_ADDRESS_LISTS))
+  const { metadata, spec } = name
+  const goal = {
+    host: metadata.name,
+    ownerID,
+    ttlSeconds: spec.ttlSeconds,
+    isClaimed,
+    published,
+    wanted,
+    mayLegacyLead,
+  }
+  const update = planUpdate(goal, records)
   return { ...(conflict ?? describePublished(observed, published)), addresses, update }
 }
 
@@ -68,27 +81,6 @@ function findOtherOwner({ name: { spec, status }, ownerID, records }: Observed):
   const lastKnown = status?.otherOwnerID === undefined ? [] : [status.otherOwnerID]
   const others = records.owners.length > 0 ? without(records.owners, [ownerID]) : lastKnown
   return others.some((id) => id === spec.takeOverFrom) ? undefined : others[0]
-}
-
-/** Removes records only once all wanted ones have been read back. */
-function planUpdate(observed: Observed, published: readonly string[], wanted: readonly string[]): Update | undefined {
-  const { name, ownerID, records } = observed
-  const host = name.metadata.name
-  const { ttlSeconds } = name.spec
-  // Every update repeats the wanted addresses, so that not even one from a former leader can leave the name empty.
-  const add = wanted.map((address) => addressRecord(host, address))
-  const newMarkers = markerRecords(host, without([ownerID], records.owners), without(wanted, records.markedAddresses))
-  if (newMarkers.length > 0 || without(wanted, published).length > 0)
-    return { add: [...add, ...newMarkers], ttlSeconds }
-
-  const remove = [
-    ...without(published, wanted).map((address) => addressRecord(host, address)),
-    ...markerRecords(host, without(records.owners, [ownerID]), without(records.markedAddresses, wanted)),
-  ]
-  const hasOtherTtl = records.a
-    .filter(({ value }) => wanted.includes(value))
-    .some((record) => record.ttlSeconds !== undefined && record.ttlSeconds !== ttlSeconds)
-  return remove.length > 0 || hasOtherTtl ? { add, remove, ttlSeconds } : undefined
 }
 
 type Description = Pick<Outcome, 'reason' | 'message'>

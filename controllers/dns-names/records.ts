@@ -5,15 +5,17 @@
 import type { DnsRecord, ListedRecord, Provider } from '../../lib/dns/provider.ts'
 
 const OWNER_PREFIX = 'flotilla-owner='
+/** Releases up to 0.5.0 write one address after it. They take a list for an outdated address, and delete it. */
 const ADDRESS_PREFIX = 'flotilla-address='
 
 export interface Records {
   readonly a: readonly ListedRecord[]
   readonly aaaa: readonly string[]
   readonly cname: readonly string[]
-  /** More than one during a takeover. */
+  /** More than one if two fleets claim the name at once, or a takeover was interrupted. */
   readonly owners: readonly string[]
-  readonly markedAddresses: readonly string[]
+  /** The marked addresses, by TXT record. */
+  readonly addressLists: readonly (readonly string[])[]
 }
 
 /** A name of their own, because TXT records at the host name would share their TTL with others, such as SPF. */
@@ -25,9 +27,12 @@ export function addressRecord(host: string, address: string): DnsRecord {
   return { name: host, type: 'A', value: address }
 }
 
-export function markerRecords(host: string, owners: readonly string[], addresses: readonly string[]): DnsRecord[] {
-  const values = [...addresses.map((address) => ADDRESS_PREFIX + address), ...owners.map((id) => OWNER_PREFIX + id)]
-  return values.map((value) => ({ name: markerName(host), type: 'TXT', value }))
+export function ownerMarkers(host: string, owners: readonly string[]): DnsRecord[] {
+  return owners.map((id) => ({ name: markerName(host), type: 'TXT', value: OWNER_PREFIX + id }))
+}
+
+export function addressMarkers(host: string, lists: Records['addressLists']): DnsRecord[] {
+  return lists.map((list) => ({ name: markerName(host), type: 'TXT', value: ADDRESS_PREFIX + list.join(',') }))
 }
 
 export async function readRecords(provider: Provider, host: string): Promise<Records> {
@@ -39,7 +44,8 @@ export async function readRecords(provider: Provider, host: string): Promise<Rec
   ])
   const withPrefix = (prefix: string): string[] =>
     markers.filter((value) => value.startsWith(prefix)).map((value) => value.slice(prefix.length))
-  return { a, aaaa, cname, owners: withPrefix(OWNER_PREFIX), markedAddresses: withPrefix(ADDRESS_PREFIX) }
+  const addressLists = withPrefix(ADDRESS_PREFIX).map((list) => list.split(','))
+  return { a, aaaa, cname, owners: withPrefix(OWNER_PREFIX), addressLists }
 }
 
 export function sortedValues(records: readonly ListedRecord[]): string[] {

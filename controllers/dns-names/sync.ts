@@ -8,15 +8,16 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import type { Election } from '../../lib/controller/leader.ts'
 import { openProvider } from '../../lib/dns/open.ts'
-import type { Provider } from '../../lib/dns/provider.ts'
+import { type Provider, ZoneFullError } from '../../lib/dns/provider.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
 import type { Clock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { Fleet } from './addresses.ts'
-import { type Outcome, plan } from './plan.ts'
-import { markerRecords, readRecords } from './records.ts'
+import { converge } from './converge.ts'
+import { type Outcome, type Plan, plan } from './plan.ts'
+import { addressMarkers, ownerMarkers, readRecords } from './records.ts'
 import { buildStatus } from './status.ts'
 
 export interface SyncDeps extends Pick<Election, 'awaitLeadership'> {
@@ -28,23 +29,41 @@ export interface SyncDeps extends Pick<Election, 'awaitLeadership'> {
 
 export const PROVIDER_TIMEOUT_MS = 45_000
 const RELEASE_TIMEOUT_MS = 20_000
-/** One update adds, and the next one removes. */
-const MAX_UPDATES = 2
 
-/** Resolves with the provider's error, if any, which is also reported in the status. Rejects if the API fails. */
+/**
+ * Resolves with the provider's error if it calls for an early retry. Every error is also reported in the status. Rejects
+ * if the API fails.
+ */
 export async function syncName(deps: SyncDeps, stored: DNSName, signal: AbortSignal): Promise<unknown> {
   const { client, clock, observeFleet } = deps
   const ownerID = stored.status?.ownerID ?? randomUUID()
   const name = await prepare(deps, stored, ownerID, signal)
   const key = await readKey(deps, name, signal)
   let failure: unknown
-  const outcome = await withDeadline(signal, scaledTimeout(PROVIDER_TIMEOUT_MS), async (limited) =>
-    converge(await open(deps, name, key, limited), name, ownerID, observeFleet),
-  ).catch((error: unknown): Outcome => {
+  let lastRead: Pick<Outcome, 'addresses' | 'otherOwnerID'> = {
+    addresses: name.status?.addresses ?? [],
+    otherOwnerID: name.status?.otherOwnerID,
+  }
+  const outcome = await withDeadline(signal, scaledTimeout(PROVIDER_TIMEOUT_MS), async (limited) => {
+    const provider = await open(deps, name, key, limited)
+    if (needsAccessCheck(name)) await checkAccess(provider, name.metadata.name)
+    let fleet: Fleet | undefined
+    const readPlan = async (): Promise<Plan> => {
+      const records = await readRecords(provider, name.metadata.name)
+      fleet ??= observeFleet()
+      const planned = plan({ name, ownerID, records, fleet })
+      // An address that was withdrawn must be reported even if a later update fails.
+      const isOwner = records.owners.includes(ownerID) && planned.otherOwnerID === undefined
+      if (isOwner || planned.addresses.length > 0) lastRead = { addresses: planned.addresses }
+      return planned
+    }
+    return await converge({ provider, server: name.spec.server, readPlan, clock, signal: limited })
+  }).catch((error: unknown): Outcome => {
     signal.throwIfAborted()
+    // A zone stays full until the user acts, and early retries would use up the rate limit that a failover needs.
+    if (error instanceof ZoneFullError) return { reason: 'ZoneFull', message: error.message, ...lastRead }
     failure = error
-    const { addresses = [], otherOwnerID } = name.status ?? {}
-    return { reason: 'ProviderFailed', message: errorMessage(error), addresses, otherOwnerID }
+    return { reason: 'ProviderFailed', message: errorMessage(error), ...lastRead }
   })
   const status = buildStatus(name, outcome, observeFleet(), clock.now())
   if (!sameJson(status, name.status)) {
@@ -68,27 +87,16 @@ async function prepare(deps: SyncDeps, stored: DNSName, ownerID: string, signal:
   return await deps.client.update(DNSName, { ...name, status }, { subresource: 'status', signal })
 }
 
-async function converge(provider: Provider, name: DNSName, ownerID: string, observe: () => Fleet): Promise<Outcome> {
-  const { metadata, status } = name
+/** A key that cannot write must be noticed before a machine fails. */
+function needsAccessCheck({ metadata, status }: DNSName): boolean {
   const hasFailed = findCondition(status?.conditions, 'Ready')?.reason === 'ProviderFailed'
-  // A key that cannot write must be noticed before a machine fails.
-  if (hasFailed || status?.observedGeneration !== metadata.generation) await checkAccess(provider, metadata.name)
-  let records = await readRecords(provider, metadata.name)
-  const fleet = observe()
-  for (let updates = 0; ; updates++) {
-    const { update, ...outcome } = plan({ name, ownerID, records, fleet })
-    if (update === undefined) return outcome
-    if (updates === MAX_UPDATES)
-      throw new Error(`${name.spec.server} accepted the update, but returns other records or another TTL`)
-    await provider.update(update)
-    records = await readRecords(provider, metadata.name)
-  }
+  return hasFailed || status?.observedGeneration !== metadata.generation
 }
 
 async function checkAccess(provider: Provider, host: string): Promise<void> {
   await provider.checkAccess(host)
   // A TSIG key may be limited to some names and types. Removing a marker that does not exist changes nothing.
-  await provider.update({ remove: markerRecords(host, [randomUUID()], []) })
+  await provider.update({ remove: ownerMarkers(host, [randomUUID()]) })
 }
 
 /** Removes the fleet's TXT records and keeps the A records. A failing provider does not block the deletion. */
@@ -99,9 +107,10 @@ export async function releaseName(deps: SyncDeps, name: DNSName, signal: AbortSi
   try {
     await withDeadline(signal, RELEASE_TIMEOUT_MS, async (limited) => {
       const provider = await open(deps, name, key, limited)
-      const { owners, markedAddresses } = await readRecords(provider, host)
+      const { owners, addressLists } = await readRecords(provider, host)
       const isSoleOwner = owners.length === 1 && owners[0] === name.status?.ownerID
-      if (isSoleOwner) await provider.update({ remove: markerRecords(host, owners, markedAddresses) })
+      const markers = [...addressMarkers(host, addressLists), ...ownerMarkers(host, owners)]
+      if (isSoleOwner) await provider.update({ remove: markers })
     })
   } catch (error) {
     signal.throwIfAborted()

@@ -17,6 +17,7 @@ export type DNSNameReason =
   | 'Published'
   | 'DryRun'
   | 'ProviderFailed'
+  | 'ZoneFull'
   | 'ForeignRecords'
   | 'OwnedByAnotherFleet'
   | 'NoPublicAddress'

@@ -28,6 +28,9 @@ export const KUBELET_1_34 = 'Kubelet1.34'
 /** Resolves the names of crds/kubernetes/shared-networks.ts. */
 export const SHARED_NETWORK_NAMES = 'SharedNetworkNames'
 
+/** Controllers of the same release read TXT records that list several addresses. The agent is upgraded after them. */
+export const DNS_ADDRESS_LISTS = 'DNSAddressLists'
+
 /** Reports the copies of data that it stores, and starts a Unit only on its current copy. */
 export const DATA_COPY_REPORTS = 'DataCopyReports'
 
@@ -54,6 +57,7 @@ export const AGENT_FEATURES: readonly string[] = [
   PULLED_IMAGE_COPIES,
   KUBELET_1_34,
   SHARED_NETWORK_NAMES,
+  DNS_ADDRESS_LISTS,
   RESTART_POLICIES,
   SECRET_ARGUMENTS,
   NAMESPACE_IMAGES,

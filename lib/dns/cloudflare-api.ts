@@ -4,7 +4,7 @@ import { retry } from '../async/retry.ts'
 import { type HttpResponse, httpRequest, WEB_HEADERS } from '../http/request.ts'
 import { parseRetryAfter } from '../http/retry-after.ts'
 import { errorMessage } from '../util/errors.ts'
-import { RateLimitError } from './provider.ts'
+import { RateLimitError, ZoneFullError } from './provider.ts'
 
 const TIMEOUT_MS = 30_000
 const MAX_RESPONSE_BYTES = 1024 * 1024
@@ -15,8 +15,11 @@ const ATTEMPTS = 3
 /** A longer wait for the rate limit is left to the caller. */
 const MAX_WAIT_MS = 5_000
 const DEFAULT_RETRY_AFTER_MS = 60_000
+const RECORD_QUOTA_EXCEEDED = 81_045
+const MAKE_ROOM =
+  'the zone is full; at Cloudflare, delete records that you do not need or choose a larger plan, or replace maintained names with CNAME records to one of them'
 
-const Message = z.object({ message: z.string() })
+const Message = z.object({ code: z.unknown().optional(), message: z.string() })
 const Envelope = z.object({
   success: z.boolean().optional(),
   errors: z.array(Message.extend({ error_chain: z.array(Message).optional() })).nullish(),
@@ -65,6 +68,7 @@ export class CloudflareApi {
       })
     } catch (cause) {
       const message = `the Cloudflare request ${method} ${path.split('?')[0]} failed: ${errorMessage(cause)}`
+      if (cause instanceof ZoneFullError) throw new ZoneFullError(message)
       throw cause instanceof RateLimitError ? new RateLimitError(message, cause.retryAtMs) : new Error(message)
     }
   }
@@ -84,6 +88,7 @@ async function readEnvelope({ ok, status, headers, read }: HttpResponse): Promis
     const nowMs = Date.now()
     throw new RateLimitError(message, parseRetryAfter(headers['retry-after'], nowMs) ?? nowMs + DEFAULT_RETRY_AFTER_MS)
   }
+  if (errors.some(({ code }) => code === RECORD_QUOTA_EXCEEDED)) throw new ZoneFullError(`${message}; ${MAKE_ROOM}`)
   const isDenied = status === 401 || status === 403
   throw new Error(isDenied ? `${message}; check that the token is valid and may edit the zone's DNS records` : message)
 }

@@ -39,22 +39,25 @@ export async function openCloudflare(address: ProviderAddress, token: string, si
     return records.filter((record) => record.name === name && record.type === type)
   }
 
-  const addRecord = async ({ name, type, value }: DnsRecord, ttl: number): Promise<void> => {
+  /** Adds and removes values of one name and type. */
+  const updateSet = async ({ name, type }: DnsRecord, add: string[], remove: string[], ttl: number): Promise<void> => {
     const siblings = await find(name, type)
-    const existing = siblings.find((record) => readValue(record) === value)
-    if (existing === undefined) {
-      // Otherwise the name would lose Cloudflare's proxy once its original records have been replaced.
-      const proxied = siblings.some((record) => record.proxied)
-      const content = type === 'TXT' ? `"${value}"` : value
-      await api.request('POST', path, { type, name, content, proxied, ttl: proxied ? AUTOMATIC_TTL : ttl })
-    } else if (!existing.proxied && existing.ttl !== ttl) {
-      await api.request('PATCH', `${path}/${existing.id}`, { type, name, ttl })
+    const obsolete = siblings.filter((record) => remove.includes(readValue(record)))
+    // Otherwise the name would lose Cloudflare's proxy once its original records have been replaced.
+    const proxied = siblings.some((record) => record.proxied)
+    const settings = { proxied, ttl: proxied ? AUTOMATIC_TTL : ttl }
+    for (const value of add) {
+      const existing = siblings.find((record) => readValue(record) === value)
+      if (existing === undefined) {
+        const fields = { type, name, content: toContent(type, value), ...settings }
+        const replaced = obsolete.shift()
+        if (replaced) await api.request('PATCH', `${path}/${replaced.id}`, fields)
+        else await api.request('POST', path, fields)
+      } else if (!existing.proxied && existing.ttl !== ttl) {
+        await api.request('PATCH', `${path}/${existing.id}`, { type, name, ttl })
+      }
     }
-  }
-
-  const removeRecord = async ({ name, type, value }: DnsRecord): Promise<void> => {
-    const matches = (await find(name, type)).filter((record) => readValue(record) === value)
-    for (const { id } of matches) await api.request('DELETE', `${path}/${id}`)
+    for (const { id } of obsolete) await api.request('DELETE', `${path}/${id}`)
   }
 
   return {
@@ -62,8 +65,8 @@ export async function openCloudflare(address: ProviderAddress, token: string, si
     nameservers: zone.name_servers ?? [],
     list: async (name, type) => (await find(name, type)).map(toListedRecord),
     update: async ({ add = [], remove = [], ttlSeconds = DEFAULT_TTL_SECONDS }) => {
-      for (const record of add) await addRecord(record, ttlSeconds)
-      for (const record of remove) await removeRecord(record)
+      const sets = new Map([...add, ...remove].map((record) => [setOf(record), record]))
+      for (const [set, record] of sets) await updateSet(record, valuesIn(set, add), valuesIn(set, remove), ttlSeconds)
     },
     checkAccess: async (name) => {
       const children = listPossibleZones(name).filter((child) => child.length > zone.name.length)
@@ -82,6 +85,18 @@ async function findZone(api: CloudflareApi, domain: string): Promise<ApiZone> {
     if (zone) return zone
   }
   throw new Error(`Cloudflare lists no zone for ${domain}; check that the token may read the zone`)
+}
+
+function setOf({ name, type }: DnsRecord): string {
+  return `${name} ${type}`
+}
+
+function valuesIn(set: string, records: readonly DnsRecord[]): string[] {
+  return [...new Set(records.filter((record) => setOf(record) === set).map(({ value }) => value))]
+}
+
+function toContent(type: DnsRecord['type'], value: string): string {
+  return type === 'TXT' ? `"${value}"` : value
 }
 
 /** The content of a TXT record is plain text, or one or more quoted strings. */

@@ -37,7 +37,10 @@ export interface Provider {
   readonly nameservers: readonly string[]
   /** The records of exactly this name, without those of a wildcard or a CNAME's target. A failure is never empty. */
   list(name: string, type: RecordType): Promise<ListedRecord[]>
-  /** Idempotent, and keeps other records. It is atomic with RFC 2136; Cloudflare adds in order, and then removes. */
+  /**
+   * Idempotent, and keeps other records. It is atomic with RFC 2136; Cloudflare adds and then removes, for one name and
+   * type at a time. An addition that replaces a removed record of the same name and type needs no room in the zone.
+   */
   update(update: Update): Promise<void>
   /** Rejects if the name is delegated to another zone, or the key may not change its A records. Changes no record. */
   checkAccess(name: string): Promise<void>
@@ -54,6 +57,11 @@ export class RateLimitError extends Error {
     this.name = 'RateLimitError'
     this.retryAtMs = retryAtMs
   }
+}
+
+/** The zone has reached its quota of records. They can still be changed and removed. */
+export class ZoneFullError extends Error {
+  override readonly name = 'ZoneFullError'
 }
 
 export function delegationError(name: string, child: string): Error {

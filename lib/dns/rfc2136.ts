@@ -109,7 +109,10 @@ async function updateRecords(primary: Primary, update: Update): Promise<void> {
   if (response.rcode === 'NOERROR') return
   const names = [...new Set(records.map(({ name }) => name))].join(' and ')
   const types = [...new Set(records.map(({ type }) => type))].join(' and ')
-  const reason = describeRefusal(response, `the key may update ${types} records`)
+  const reason =
+    response.rcode === 'SERVFAIL'
+      ? "SERVFAIL; check the server's log, and whether the zone has reached a limit such as BIND's max-records"
+      : describeRefusal(response, `the key may update ${types} records`)
   throw new Error(`the DNS server ${primary.server} refused to update ${names}: ${reason}`)
 }
 

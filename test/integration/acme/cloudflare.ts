@@ -33,6 +33,8 @@ interface State {
   /** Replaces the reply to a request, which then has no effect. */
   fault: ((method: string, query: URLSearchParams) => Reply | undefined) | undefined
   created: number
+  /** How many records the zone may have. */
+  quota: number
 }
 
 export type Cloudflare = Awaited<ReturnType<typeof startCloudflare>>
@@ -86,7 +88,7 @@ function withDefaults({ ttl = 1, proxied = false, ...record }: NewRecord): Store
 
 export async function startCloudflare(zone: string, knot?: Knot) {
   const records = new Map<string, StoredRecord>()
-  const state: State = { fault: undefined, created: 0 }
+  const state: State = { fault: undefined, created: 0, quota: 200 }
   const edit = async (...args: string[]): Promise<void> => {
     await knot?.control('zone-begin', zone)
     await knot?.control(...args)
@@ -96,9 +98,12 @@ export async function startCloudflare(zone: string, knot?: Knot) {
     const record = withDefaults(fields)
     const refusal = validate(record, records.values())
     if (refusal) return refusal
-    if (!records.has(record.id)) {
+    const previous = records.get(record.id)
+    if (previous === undefined && records.size >= state.quota) return failure(400, 81045, 'Record quota exceeded.')
+    if (previous === undefined) state.created++
+    if (knot && previous?.content !== record.content) {
       await edit('zone-set', zone, `${record.name}.`, '60', record.type, record.content)
-      state.created++
+      if (previous) await edit('zone-unset', zone, `${previous.name}.`, previous.type, previous.content)
     }
     records.set(record.id, record)
     return success(record)

@@ -1,6 +1,8 @@
 /** Machines as their agents report them, for the tests of DNSNames. */
 import type { Condition } from '../../../crds/kind/metadata.ts'
+import { AGENT_FEATURES } from '../../../crds/machine/agent-features.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
+import packageFile from '../../../package.json' with { type: 'json' }
 
 export const addressOf = (index: number): string => `203.0.113.${index}`
 
@@ -22,6 +24,17 @@ export function proxyMachine(
     apiVersion: 'flotilla.dev/v1',
     kind: 'Machine',
     metadata: { ...metadata, name: `m${index}` },
-    status: { bootID: 'first', addresses: [{ type: 'InternalIP', address: addressOf(index) }], conditions },
+    status: {
+      bootID: 'first',
+      addresses: [{ type: 'InternalIP', address: addressOf(index) }],
+      conditions,
+      agentVersion: packageFile.version,
+      agentFeatures: { version: packageFile.version, names: [...AGENT_FEATURES] },
+    },
   }
+}
+
+/** The same machine with an agent that reports none of this release's features. */
+export function beforeUpgrade(machine: Machine): Machine {
+  return { ...machine, status: { ...machine.status, agentFeatures: undefined } }
 }

@@ -12,6 +12,7 @@ import { PUBLIC_ADDRESS } from '../../../../crds/machine/public-address.ts'
 import { EXCLUDE_LABEL, FIREWALL_BLOCKED } from '../../../../lib/ingress/machines.ts'
 import {
   addressOf,
+  beforeUpgrade,
   condition,
   LOST,
   PROXY_FAILED,
@@ -40,7 +41,14 @@ function choose(machines: Machine[], changes?: Partial<Fleet>): readonly string[
 
 function planFor(machines: Machine[], addresses: string[], changes: Partial<Records> = {}, name = nameWith()) {
   const a = addresses.map((value) => ({ value, ttlSeconds: 60 }))
-  const records = { a, aaaa: [], cname: [], owners: ['own'], markedAddresses: addresses, ...changes }
+  const records = {
+    a,
+    aaaa: [],
+    cname: [],
+    owners: ['own'],
+    addressLists: [addresses].filter(({ length }) => length > 0),
+    ...changes,
+  }
   return plan({ name, ownerID: 'own', records, fleet: fleetOf(machines) })
 }
 
@@ -120,10 +128,24 @@ test('the last address is never removed', () => {
   assert.equal([reason, update], ['NoHealthyProxy', undefined])
 })
 
-test('an address is removed only after its replacement was read back', () => {
-  const { add, remove } = planFor([M1], [A2]).update ?? {}
-  assert.equal([add?.[0]?.value, remove], [A1, undefined])
-  assert.is(planFor([M1], [A1, A2]).update?.remove?.[0]?.value, A2)
+test('an address is removed while another stays, or else together with its replacement', () => {
+  const changesOf = (machines: Machine[], published: string[]) => {
+    const { add = [], remove = [] } = planFor(machines, published).update ?? {}
+    return [add, remove].map((records) => records.map(({ value }) => value))
+  }
+  assert.equal(changesOf([M1, proxyMachine(3)], [A1, A2]), [[A1], [A2]])
+  assert.equal(changesOf([M1, proxyMachine(3)], [A2]), [[A1], [A2]])
+})
+
+test('a name is claimed before any of its addresses changes', () => {
+  const { add, remove } = planFor([M1, proxyMachine(2, PROXY_FAILED)], [A2], { owners: [] }).update ?? {}
+  assert.equal([add?.map(({ value }) => value), remove], [['flotilla-owner=own'], []])
+})
+
+test('a list of addresses is not split again for a machine of an earlier release', () => {
+  const machines = [M1, beforeUpgrade(M2)]
+  assert.is(planFor(machines, [A1, A2]).update, undefined)
+  assert.is(planFor(machines, [A1, A2], { addressLists: [[A1], [A2]] }).update, undefined)
 })
 
 test('private addresses are published only in a private zone', () => {
