@@ -1,7 +1,9 @@
 /** Adds and removes passwords of a repository. They all unlock one master key, which restic cannot replace. */
+
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
+import { parseResult } from './output.ts'
 import { type Repository, repositoryPassword, withKey, withScratchDirectory } from './repository.ts'
 import { ResticError, restic } from './run.ts'
 
@@ -33,7 +35,7 @@ export async function removePassword(repository: Repository, key: Uint8Array, si
   // A password may have been added more than once.
   while (await opensWith(repository, key, signal)) {
     const listing = await restic(withKey(repository, key), ['key', 'list', '--json'], { signal })
-    const id = KeyList.parse(JSON.parse(listing)).find(({ current }) => current)?.id
+    const id = KeyList.parse(parseResult(listing)).find(({ current }) => current)?.id
     if (id === undefined || removedIDs.has(id)) throw new Error('the storage has not deleted the file of the password')
     await restic(repository, ['key', 'remove', id], { signal })
     removedIDs.add(id)

@@ -20,6 +20,7 @@ import { readTextOrEmpty } from '../os/files.ts'
 import { installAdvice } from '../os/install-advice.ts'
 import { tryKill } from '../os/signals.ts'
 import { withCache } from './cache.ts'
+import { countFiles } from './output.ts'
 import { prepareInvocation, READ_ONLY, type Repository, redact } from './repository.ts'
 import { scheduleUnlock } from './stale-locks.ts'
 
@@ -191,7 +192,7 @@ function mayHaveLeftLock(args: readonly string[], child: ChildProcessWithoutNull
   return wasKilled || errors.some((line) => UNLOCK_FAILED.test(line))
 }
 
-/** Collects the output. Calls `giveUp` if it is too long, if one request keeps failing, or if no data moves. */
+/** Collects the output. Calls `giveUp` if it is too long, if one request keeps failing, or if nothing advances. */
 function monitor(child: ChildProcessWithoutNullStreams, options: ResticOptions, giveUp: (cause?: unknown) => void) {
   const retryLimitMs = options.stallLimitMs ?? RETRY_LIMIT_MS
   const stallLimitMs = options.stallLimitMs ?? STALL.ms
@@ -204,7 +205,9 @@ function monitor(child: ChildProcessWithoutNullStreams, options: ResticOptions, 
       giveUp(error)
     }
   }
+  let files = 0
   const collect = (line: string): void => {
+    files = Math.max(files, countFiles(line))
     if (options.onLine) deliver(line)
     else if (output.text.length < MAX_OUTPUT_CHARS) output.text += `${line}\n`
     else giveUp()
@@ -221,13 +224,14 @@ function monitor(child: ChildProcessWithoutNullStreams, options: ResticOptions, 
     if (failingSince.size > 100) failingSince.clear()
     failingSince.set(request, sinceMs)
   })
-  let last = { bytes: 0, atMs: performance.now() }
+  let last = { bytes: 0, files, atMs: performance.now() }
   const timer = setInterval(() => {
     const [read = Number.NaN, written = 0] = (readTextOrEmpty(`/proc/${child.pid}/io`).match(/\d+/g) ?? []).map(Number)
     options.onProgress?.(written)
     const awaitsInput = output.isWaitingForCaller && !child.stdin.writableNeedDrain
-    if (awaitsInput || !(read + written - last.bytes < STALL.bytes))
-      last = { bytes: read + written, atMs: performance.now() }
+    // For an unchanged file, restic reads and writes nothing.
+    const hasAdvanced = files > last.files || !(read + written - last.bytes < STALL.bytes)
+    if (awaitsInput || hasAdvanced) last = { bytes: read + written, files, atMs: performance.now() }
     if (performance.now() - last.atMs < stallLimitMs) return
     output.errors.push(`no progress for ${stallLimitMs / 1_000} s`)
     giveUp()

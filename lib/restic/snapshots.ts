@@ -2,7 +2,9 @@
  * The snapshots in the repository. Their tags describe them completely, so they can be found without the fleet's objects.
  * They contain absolute paths, because restic would otherwise lose the owner and mode of the top directory.
  */
+
 import * as z from 'zod'
+import { parseResult } from './output.ts'
 import type { Repository } from './repository.ts'
 import { type ResticOptions, restic } from './run.ts'
 
@@ -108,7 +110,7 @@ async function querySnapshots(
   options: ResticOptions,
 ): Promise<Snapshot[]> {
   const output = await restic(repository, ['snapshots', '--json', '--no-lock', ...ids], options)
-  const snapshots = Listing.parse(JSON.parse(output) ?? []).map(({ id, original, time, hostname, paths, tags }) => ({
+  const snapshots = Listing.parse(parseResult(output) ?? []).map(({ id, original, time, hostname, paths, tags }) => ({
     id: id.slice(0, SNAPSHOT_ID_LENGTH),
     originalID: original?.slice(0, SNAPSHOT_ID_LENGTH),
     isRewritten: tags?.some((tag) => tag === 'repaired' || tag === 'rewrite'),

@@ -8,6 +8,7 @@ import {
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { parseResult } from '../../../lib/restic/output.ts'
 import { restic } from '../../../lib/restic/run.ts'
 import type { Catalog } from './catalog.ts'
 import { type Observation, observe, type Session } from './context.ts'
@@ -88,7 +89,7 @@ export async function measureImports(session: Session): Promise<void> {
     if (!/^[0-9a-f]+$/.test(snapshotID)) continue
     try {
       const output = await restic(repository, ['stats', '--json', '--no-lock', snapshotID], { cacheDir, signal })
-      await patchBackupStatus(record, { totalBytes: Statistics.parse(JSON.parse(output)).total_size }, session)
+      await patchBackupStatus(record, { totalBytes: Statistics.parse(parseResult(output)).total_size }, session)
     } catch (error) {
       signal.throwIfAborted()
       log.warn({ err: error, snapshotID }, 'failed to read the size of a backup')
