@@ -1,5 +1,6 @@
 /** Fills and delivers one receiver's queue in the background, so that a slow receiver delays nothing else. */
 import { createHash } from 'node:crypto'
+import type { Agent } from 'node:https'
 import type { Logger } from 'pino'
 import { Namespace, Secret, UpdatePolicy } from '../../crds/index.ts'
 import { type NotificationReceiver, urlSecretOf } from '../../crds/notification/receiver.ts'
@@ -18,7 +19,7 @@ import { shiftIncidents } from './plan.ts'
 import type { Outcome } from './responses.ts'
 import { loadState, type State, saveState } from './state.ts'
 import { list, read, readEvidence, withStoreTimeout } from './storage.ts'
-import { callWebhook } from './webhook.ts'
+import { callWebhook, createTrustingAgent } from './webhook.ts'
 
 export interface NotifierDeps {
   readonly registry: Registry
@@ -45,6 +46,8 @@ export class Sender {
   /** The settings of the current pass. */
   #receiver: NotificationReceiver
   #urls = { url: '', heartbeatUrl: '' }
+  /** Kept while the CA bundle is unchanged, because loading the public CAs is slow. */
+  #trust: { readonly caBundle?: string; readonly httpsAgent?: Agent } = {}
   /** Monotonic. */
   #nextHeartbeatMs = 0
   #saved = ''
@@ -82,7 +85,8 @@ export class Sender {
     const startMs = performance.now()
     if (!this.#urls.heartbeatUrl || startMs < this.#nextHeartbeatMs) return
     this.#nextHeartbeatMs = startMs + HEARTBEAT.intervalMs
-    this.#state.heartbeatError = (await callWebhook(this.#urls.heartbeatUrl, this.#abort.signal)).error
+    const webhook = { address: this.#urls.heartbeatUrl, httpsAgent: this.#trust.httpsAgent }
+    this.#state.heartbeatError = (await callWebhook(webhook, this.#abort.signal)).error
     if (this.#state.heartbeatError) this.#nextHeartbeatMs = startMs + HEARTBEAT.retryMs
   }
 
@@ -98,6 +102,9 @@ export class Sender {
     const state = this.#state
     this.#receiver = receiver
     this.#urls = readUrls(registry, receiver)
+    const { caBundle } = receiver.spec
+    if (caBundle !== this.#trust.caBundle)
+      this.#trust = caBundle === undefined ? {} : { caBundle, httpsAgent: createTrustingAgent(caBundle) }
     const settings = JSON.stringify([receiver.spec, this.#urls])
     const settingsHash = createHash('sha256').update(settings).digest('hex')
     if (state.settingsHash !== undefined && state.settingsHash !== settingsHash) {
@@ -155,7 +162,8 @@ export class Sender {
 
   #post(messages: readonly Message[]): Promise<Outcome> {
     const named = messages.map((message) => ({ ...message, fleet: this.#state.fleetName }))
-    return callWebhook(this.#urls.url, this.#abort.signal, toPayload(this.#receiver, named))
+    const webhook = { address: this.#urls.url, httpsAgent: this.#trust.httpsAgent }
+    return callWebhook(webhook, this.#abort.signal, toPayload(this.#receiver, named))
   }
 
   /** While the store is down, delivery continues from memory. */

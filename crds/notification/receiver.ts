@@ -1,7 +1,8 @@
 import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
+import { isCaBundle } from '../kind/ca-bundle.ts'
 import { durationOr } from '../kind/duration.ts'
-import { defineKind, type ObjectOf } from '../kind/kind.ts'
+import { defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { Conditions } from '../kind/metadata.ts'
 import { dnsLabel } from '../kubernetes/shared/names.ts'
 
@@ -21,6 +22,7 @@ const Spec = z.strictObject({
     .optional()
     .describe('Name of the fleet in messages. Defaults to "fleet-" and the start of the UID of kube-system.'),
   weeklySummary: z.boolean().optional().describe('If true, notices and the ages of backups are sent every 7 days.'),
+  caBundle: z.string().optional().describe('PEM certificates of CAs that both URLs may use besides the public ones.'),
 })
 const Status = z.strictObject({
   fleetName: z.string().optional().describe('Name of the fleet in messages.'),
@@ -49,11 +51,20 @@ export const NotificationReceiver = defineKind({
     { name: 'Age', type: 'date', jsonPath: '.metadata.creationTimestamp', description: 'Time since creation.' },
   ],
   checkName: dnsLabel,
-  check: ({ spec }) => {
-    const isValid = durationOr((spec as z.output<typeof Spec>).after, -1) >= 0
-    return isValid ? [] : [{ path: ['spec', 'after'], message: 'must be a duration such as 90s, 5m or 1h30m' }]
-  },
+  check: ({ spec }) => checkSpec(spec as z.output<typeof Spec>),
 })
 export type NotificationReceiver = ObjectOf<typeof NotificationReceiver>
+
+function checkSpec({ after, caBundle }: z.output<typeof Spec>): Violation[] {
+  const violations: Violation[] = []
+  if (durationOr(after, -1) < 0)
+    violations.push({ path: ['spec', 'after'], message: 'must be a duration such as 90s, 5m or 1h30m' })
+  if (caBundle !== undefined && !isCaBundle(caBundle))
+    violations.push({
+      path: ['spec', 'caBundle'],
+      message: 'must be PEM certificates, without a key and not in base64',
+    })
+  return violations
+}
 
 export const isWebhookUrl = (text: string): boolean => /^https?:\/\/\S+$/i.test(text) && URL.canParse(text)

@@ -1,5 +1,5 @@
 /** The fleet's ACME settings, read from the annotations of the IngressClass. Pure. */
-import { X509Certificate } from 'node:crypto'
+import { isCaBundle } from '../../crds/kind/ca-bundle.ts'
 import type { Metadata } from '../../crds/kind/kind.ts'
 import {
   ACME_CA_BUNDLE,
@@ -42,14 +42,7 @@ export function checkSettings({ directory, email, caBundle }: Omit<Settings, 'zo
   if (url.username || url.password) return 'the URL of the ACME directory must not contain a user name or password'
   if (email !== undefined && !/^[^\s@,?]{1,64}@[^\s@,?]{1,255}$/.test(email))
     return `${JSON.stringify(email)} is not an email address`
-  if (caBundle !== undefined && !isBundle(caBundle)) return 'the CA bundle is not a list of PEM certificates'
+  if (caBundle !== undefined && !isCaBundle(splitPemCertificates(caBundle).join('\n')))
+    return 'the CA bundle is not a list of PEM certificates'
   return undefined
-}
-
-function isBundle(pem: string): boolean {
-  try {
-    return splitPemCertificates(pem).map((one) => new X509Certificate(one)).length > 0
-  } catch {
-    return false
-  }
 }

@@ -89,6 +89,9 @@ spec:
                 weeklySummary:
                   description: If true, notices and the ages of backups are sent every 7 days.
                   type: boolean
+                caBundle:
+                  description: PEM certificates of CAs that both URLs may use besides the public ones.
+                  type: string
             status:
               description: Most recently observed state of the object.
               type: object

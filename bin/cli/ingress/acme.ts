@@ -1,6 +1,5 @@
 /** `flotilla acme`: edits the settings for automatic certificates. */
 import { createReadStream } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import type { Secret } from '../../../crds/kubernetes/index.ts'
 import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/acme/credentials.ts'
 import { checkSettings } from '../../../lib/acme/settings.ts'
@@ -17,7 +16,7 @@ import {
   ACME_THUMBPRINT,
 } from '../../../lib/ingress/acme.ts'
 import { CLASS_NAME } from '../../../lib/ingress/class.ts'
-import { splitPemCertificates } from '../../../lib/pki/certificates.ts'
+import { readCaBundle } from '../client/ca-bundle.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { describeFileError } from '../terminal/failure.ts'
@@ -37,7 +36,7 @@ const MERGE_PATCH = 'application/merge-patch+json'
 export async function enableAcme(session: Session, options: EnableOptions): Promise<void> {
   const { directory, email, caBundle: file, eabKeyId, eabKeyFile } = options
   if (!eabKeyId !== !eabKeyFile) throw new Error('specify both --eab-key-id and --eab-key-file')
-  const caBundle = file === undefined ? undefined : await readBundle(file)
+  const caBundle = file === undefined ? undefined : await readCaBundle(file)
   const invalid = checkSettings({ directory, email, caBundle })
   if (invalid !== undefined) throw new Error(invalid)
   const eabKey = eabKeyFile && (await readKeyFile(session, eabKeyFile, parseToken))
@@ -52,15 +51,6 @@ export async function enableAcme(session: Session, options: EnableOptions): Prom
   })
   await session.out.line(`Automatic certificates are enabled, from ${directory}.`)
   await session.out.line('Each TLS host of an Ingress whose Secret is missing gets one. Run "flotilla acme status".')
-}
-
-/** Keeps only the certificates, because every machine can read the result and the file may also hold a key. */
-async function readBundle(file: string): Promise<string> {
-  try {
-    return splitPemCertificates(await readFile(file, 'utf8')).join('')
-  } catch (cause) {
-    throw new Error(`cannot read the CA bundle ${file}: ${describeFileError(cause)}`, { cause })
-  }
 }
 
 /** Returns the text of a file, or of standard input for `-`, if `parse` accepts it. */

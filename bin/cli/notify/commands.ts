@@ -17,11 +17,13 @@ export function addNotifyCommands(program: Command, io: Io): void {
   add('add', 'add a receiver, or replace all settings of an existing one', [
     'FLOTILLA_NOTIFY_URL=$(cat webhook.txt) flotilla notify add chat --format slack --fleet-name production',
     'flotilla notify add phone --format ntfy --url https://ntfy.sh/TOPIC --heartbeat-url https://hc-ping.com/UUID',
+    'flotilla notify add alerts --format alertmanager --url https://alerts.internal:9093 --ca-bundle ca.pem',
   ])
     .option('--url <url>', 'where to send messages (default: $FLOTILLA_NOTIFY_URL)')
     .addOption(new Option('--format <format>', 'format of the requests').choices(formats).default('json'))
     .option('--after <duration>', 'how long a problem must last before it is sent', '1m')
     .option('--fleet-name <name>', 'name of this fleet in messages (default: "fleet-" and a unique ID)')
+    .option('--ca-bundle <file>', 'PEM file with private CAs to trust for both URLs, besides the public ones')
     .option('--weekly-summary', 'send the notices and the age of each backup, now and every 7 days')
     .option('--include-logs', 'include the last log lines, which may contain secrets')
     .option(

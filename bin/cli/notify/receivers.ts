@@ -8,9 +8,11 @@ import * as receivers from '../../../crds/notification/receiver.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, objectPath, RECEIVERS, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { readCaBundle } from '../client/ca-bundle.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
+/** `caBundle` is the name of a file. */
 type AddOptions = receivers.NotificationReceiver['spec'] & { readonly url?: string; readonly heartbeatUrl?: string }
 
 const contentType = 'application/merge-patch+json'
@@ -47,14 +49,16 @@ export async function add({ api, io, out, signal }: Session, name: string, optio
   const data = { url, heartbeatUrl: heartbeat ? encodeUrl('--heartbeat-url or FLOTILLA_HEARTBEAT_URL', heartbeat) : '' }
   const { apiVersion, kind } = receivers.NotificationReceiver
   const path = pathOf(name)
+  const caBundle = options.caBundle === undefined ? undefined : await readCaBundle(options.caBundle)
   await requirePermissions({ api, signal }, [...listPermissions('patch', name), ...listPermissions('create', name)])
   const receiver = {
     apiVersion,
     kind,
     metadata: { name },
-    spec: { format, after, includeLogs, fleetName, weeklySummary },
+    spec: { format, after, includeLogs, fleetName, weeklySummary, caBundle },
   }
-  const patch = { spec: { ...receiver.spec, fleetName: fleetName ?? null, weeklySummary: weeklySummary ?? null } }
+  const settings = Object.entries(receiver.spec).map(([field, setting]) => [field, setting ?? null])
+  const patch = { spec: Object.fromEntries(settings) }
   const { code, value } = await write(RECEIVERS, path, receiver, patch)
   const ownerReferences = [{ apiVersion, kind, name, uid: (value as ApiObject).metadata.uid ?? '' }]
   const metadata = { ...receivers.urlSecretOf(name), ownerReferences }

@@ -7,6 +7,7 @@ import { Lease, UpdatePolicy } from '../../../crds/index.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { joinServer, memberNotes, startFirst } from '../../support/etcd/managed-etcd.ts'
 import { freePorts } from '../../support/network/free-ports.ts'
+import { createPrivateCa, writeTempFile } from '../../support/network/private-ca.ts'
 import { startReceiver, TOKEN } from '../../support/network/receiver.ts'
 import { ingress, listOf } from '../../support/objects/workload-objects.ts'
 import { runProcess, startProcess } from '../../support/processes/process.ts'
@@ -26,6 +27,14 @@ async function run({ kubeconfig }: Pick<Product, 'kubeconfig'>, args: string, st
 
 const breakIngress = (server: Product, name = 'shop') =>
   run(server, 'apply -f -', listOf([ingress(name, name, { ingressClassName: 'missing' })]))
+
+async function expectPrivateCa(flags: string, caFile: string): Promise<void> {
+  await using server = await startProduct(['server'])
+  await run(server, `notify add private --after 1h ${flags}`)
+  assert.match((await runCommand(['notify', 'test', 'private'], server)).stderr, '--ca-bundle')
+  await run(server, `notify add private --after 1h ${flags} --ca-bundle ${caFile}`)
+  await run(server, 'notify test private')
+}
 
 const alertmanager = suiteOf('Alertmanager', { needs: ['alertmanager'] })
 alertmanager('an alert fires, is repeated and is resolved', async () => {
@@ -53,6 +62,20 @@ alertmanager('an alert fires, is repeated and is resolved', async () => {
   await run(server, 'delete ingress shop')
   await eventually('its resolution', async () => (await alertOf(INGRESS)) === undefined)
 })
+alertmanager('it can have a private CA', async () => {
+  const { files } = await createPrivateCa()
+  const [port] = await freePorts(1)
+  await using manager = await startProcess([
+    'prometheus-alertmanager',
+    `--config.file=${writeTempFile('route: {receiver: none}\nreceivers: [{name: none}]\n')}`,
+    `--web.config.file=${writeTempFile(`tls_server_config: {cert_file: ${files.certificate}, key_file: ${files.key}}`)}`,
+    `--storage.path=${tempDir()}`,
+    '--cluster.listen-address=',
+    `--web.listen-address=127.0.0.1:${port}`,
+  ])
+  await manager.waitForLine(/TLS is enabled/)
+  await expectPrivateCa(`--format alertmanager --url https://localhost:${port}`, files.ca)
+})
 alertmanager.run()
 
 const ntfy = suiteOf('ntfy', { needs: ['ntfy'] })
@@ -78,6 +101,15 @@ ntfy('a protected topic gets a problem and its resolution, with the password in 
   assert.match(message, /\ncause: .*missing does not exist/)
   await run(server, 'delete ingress shop')
   await eventually('the resolution', () => find('resolved'))
+})
+ntfy('it can have a private CA', async () => {
+  const { files } = await createPrivateCa()
+  const [plainPort, port] = await freePorts(2)
+  const listeners = [`--listen-http=127.0.0.1:${plainPort}`, `--listen-https=127.0.0.1:${port}`]
+  const tls = [`--cert-file=${files.certificate}`, `--key-file=${files.key}`]
+  await using _ntfy = await startProcess(['ntfy', 'serve', ...listeners, ...tls])
+  await eventually('ntfy', async () => (await fetch(`http://127.0.0.1:${plainPort}/v1/health`)).ok)
+  await expectPrivateCa(`--format ntfy --url https://localhost:${port}/fleet`, files.ca)
 })
 ntfy.run()
 
@@ -114,7 +146,8 @@ test('receivers that hang or throttle delay no other, and are reported to it', a
 test('the heartbeat needs the controllers, and only administrators configure receivers', async () => {
   await using server = await startProduct(['server'])
   await using receiver = await startReceiver()
-  await using heartbeat = await startReceiver()
+  const ca = await createPrivateCa()
+  await using heartbeat = await startReceiver('localhost', ca.server)
   heartbeat.respond = (response) => response.end('OK (not found)')
   const userWith = async (role: string) => {
     const kubeconfig = join(tempDir(), 'kubeconfig')
@@ -122,7 +155,7 @@ test('the heartbeat needs the controllers, and only administrators configure rec
     return { kubeconfig }
   }
   const [admin, editor] = [await userWith('admin'), await userWith('edit')]
-  await receiver.addTo(admin, 'hook', '--after', '1s', '--heartbeat-url', heartbeat.url)
+  await receiver.addTo(admin, 'hook', '--after', '1s', '--heartbeat-url', heartbeat.url, '--ca-bundle', ca.files.ca)
   await run(admin, 'notify test hook')
   for (const args of [
     ['add', 'hook', '--url', 'http://127.0.0.1:1'],

@@ -7,6 +7,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
+import { createPrivateCa, writeTempFile } from '../../support/network/private-ca.ts'
 import { type Receiver, startReceiver, TOKEN } from '../../support/network/receiver.ts'
 import { ingress, listOf } from '../../support/objects/workload-objects.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -99,6 +100,49 @@ test('a rejected message is reported and can be sent again, and every message na
   await receiver.addTo(target(), 'hook', '--after', '0s')
   assert.match((await find('ClassNotFound')).fleet ?? '', /^fleet-[0-9a-f]{8}$/)
   assert.equal(receiver.about('fleet'), ['summary'])
+})
+
+test('a receiver of any format can have a private CA, which no other receiver trusts', async () => {
+  const [ca, other] = [await createPrivateCa(), await createPrivateCa()]
+  await using secure = await startReceiver('localhost', ca.server)
+  const testWith = async (name: string, ...flags: string[]) => {
+    await secure.addTo(target(), name, '--after', '1h', ...flags)
+    return await flotilla(`notify test ${name}`)
+  }
+  const untrusted = /\(\w+\); if the server has a private CA, .*--ca-bundle/
+  assert.match((await testWith('json')).stderr, untrusted)
+  const fromWindows = [other.certificate, ca.server.key, ca.certificate].join('\n').replaceAll('\n', '\r\n')
+  const formats = ['json', 'slack', 'ntfy', 'alertmanager']
+  const bundle = writeTempFile(fromWindows)
+  const results = await Promise.all(formats.map((name) => testWith(name, '--format', name, '--ca-bundle', bundle)))
+  for (const { code, stderr } of results) assert.is(code, 0, stderr)
+  assert.not.match((await flotilla('notify list -o yaml')).stdout, 'PRIVATE KEY')
+
+  const wrongHost = secure.url.replace('localhost', '127.0.0.1')
+  const [otherCa, removed, mismatch] = await Promise.all([
+    testWith('ntfy', '--ca-bundle', other.files.ca),
+    testWith('json'),
+    testWith('slack', '--ca-bundle', bundle, '--url', wrongHost),
+  ])
+  for (const { stderr } of [otherCa, removed]) assert.match(stderr, untrusted)
+  assert.match(mismatch.stderr, 'ERR_TLS_CERT_ALTNAME_INVALID')
+})
+
+test('the command and the server reject a CA bundle that is not a list of certificates', async () => {
+  const { certificate, server, files } = await createPrivateCa()
+  const damaged = certificate.replace(/\n.{8}/, '\n')
+  const truncated = certificate.slice(0, 200)
+  for (const file of ['/missing', '/dev/zero', files.key, ...['', damaged, truncated].map(writeTempFile)]) {
+    const { code, stderr } = await flotilla(`notify add hook --url ${receiver.url} --ca-bundle ${file}`)
+    assert.equal([code, stderr.includes(`CA bundle ${file}`)], [1, true], stderr)
+  }
+  for (const caBundle of ['', btoa(certificate), damaged, certificate + truncated, certificate + server.key]) {
+    const object = { apiVersion: 'flotilla.dev/v1', kind: 'NotificationReceiver', metadata: { name: 'hook' } }
+    const { stderr } = await flotilla('apply -f -', JSON.stringify({ ...object, spec: { caBundle } }))
+    assert.match(stderr, /spec\.caBundle.*PEM certificates/)
+    assert.not.match(stderr, 'PRIVATE KEY')
+  }
+  assert.is((await flotilla('notify list -o name')).stdout, '')
 })
 
 test.run()

@@ -1,28 +1,31 @@
 /** A webhook, by default on loopback, that records its requests. */
 import { once } from 'node:events'
-import { createServer, type IncomingHttpHeaders, type ServerResponse } from 'node:http'
+import { createServer, type IncomingHttpHeaders, type RequestListener, type ServerResponse } from 'node:http'
+import { createServer as createTlsServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import type { Message } from '../../../api-server/notifications/message.ts'
+import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import { runCommand } from '../clients/cli.ts'
 
 /** The secret part of every receiver's URL. */
 export const TOKEN = 'T0K3N-of-the-webhook'
 export type Receiver = Awaited<ReturnType<typeof startReceiver>>
 
-export async function startReceiver(host = '127.0.0.1') {
+export async function startReceiver(host = '127.0.0.1', tls?: KeyPair) {
   const requests: { method: string; headers: IncomingHttpHeaders; body: string; isAccepted: boolean }[] = []
-  const server = createServer((request, response) => {
+  const listener: RequestListener = (request, response) => {
     const record = (body: string) => {
       receiver.respond(response, body)
       const isAccepted = response.writableEnded && response.statusCode < 300
       requests.push({ method: request.method ?? '', headers: request.headers, body, isAccepted })
     }
     text(request).then(record, () => undefined)
-  })
+  }
+  const server = tls ? createTlsServer({ cert: tls.certificate, key: tls.key }, listener) : createServer(listener)
   await once(server.listen(0, host), 'listening')
-  const url = `http://${host}:${(server.address() as AddressInfo).port}/${TOKEN}`
+  const url = `${tls ? 'https' : 'http'}://${host}:${(server.address() as AddressInfo).port}/${TOKEN}`
   const close = async () => {
     server.close().closeAllConnections()
     await once(server, 'close')
