@@ -56,6 +56,7 @@ import { createGarbageCollector } from './garbage-collector/index.ts'
 import type { SharedInformers } from './garbage-collector/kinds.ts'
 import { createIngress } from './ingress/index.ts'
 import { createLoadBalancers } from './load-balancer/index.ts'
+import { createEvacuation } from './machine-lifecycle/evacuation/index.ts'
 import { createMachineLifecycle, type MachineLifecycle } from './machine-lifecycle/index.ts'
 import { createNamespaceIsolation } from './namespace-isolation/index.ts'
 import { createNetworkIsolation } from './network-isolation/index.ts'
@@ -199,6 +200,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     createDrain({ ...all, withCluster: scheduler.withCluster }),
     createDisruption(all),
     createStaleTargetCleaner(all),
+    createEvacuation(all),
     createPersistentVolumes(all),
     copies,
     transfers,

@@ -230,8 +230,8 @@ function createLostMachinesRunnable(
   manager: SubsystemState,
 ): Runnable {
   const isWorkload = (pid: string): boolean => isWorkloadProcess(pid, manager)
-  const onUnreachable = services.setUnreachable
-  return lostMachinesRunnable({ client, machineName, dataDir, network, isWorkload, onUnreachable, log })
+  const { setUnreachable: onUnreachable, readRules } = services
+  return lostMachinesRunnable({ client, machineName, dataDir, network, isWorkload, onUnreachable, readRules, log })
 }
 
 function createDiskMonitor(

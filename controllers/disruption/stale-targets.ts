@@ -1,9 +1,10 @@
 /**
  * Clears the DisruptionTarget condition of a pod that was not deleted after all, for example because the leader crashed
  * between its two writes. Otherwise a Job would ignore a later failure of the pod itself. For a displaced pod that is
- * ready again, this also ends a replacement that does not become available.
+ * ready again, this also ends a replacement that does not become available, unless its machine is isolated.
  */
 import { Pod } from '../../crds/kubernetes/index.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
@@ -12,6 +13,7 @@ import type { Runnable } from '../../lib/controller/runnable.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { clearDisruptionTarget, findDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
 import { isActive, isReady } from '../../lib/workloads/pod-state.ts'
+import { isPodCutOff } from '../../lib/workloads/reachability.ts'
 import { isDisplaced } from '../../lib/workloads/replacement.ts'
 import { withWatches } from '../workloads/shared/controller.ts'
 import { watch } from '../workloads/shared/dependents.ts'
@@ -19,15 +21,19 @@ import { watch } from '../workloads/shared/dependents.ts'
 interface StaleTargetOptions extends ControllerDeps {
   readonly client: Pick<ApiWriter, 'patch'>
   readonly pods: Pick<Informer<Pod>, 'get' | 'list' | 'subscribe'>
+  readonly machines: Pick<Informer<Machine>, 'get'>
 }
 
 /** As in Kubernetes. */
 const STALE_AFTER_MS = 120_000
+const ISOLATION_RECHECK_MS = 10_000
 
-export function createStaleTargetCleaner({ client, pods, log, clock = systemClock }: StaleTargetOptions): Runnable {
+export function createStaleTargetCleaner(options: StaleTargetOptions): Runnable {
+  const { client, pods, machines, log, clock = systemClock } = options
   const reconcile: Reconcile = async ({ name: key }, { signal }) => {
     const pod = pods.get(key)
     if (!awaitsDeletion(pod)) return DONE
+    if (isDisplaced(pod) && isPodCutOff(pod, machines.get)) return { requeueAfterMs: ISOLATION_RECHECK_MS }
     const now = clock.now()
     const markedAtMs = Date.parse(findDisruptionTarget(pod.status)?.lastTransitionTime ?? '')
     const remainingMs = markedAtMs + STALE_AFTER_MS - now.getTime()

@@ -1,6 +1,7 @@
 /** Chooses the addresses that a DNSName publishes. Pure. */
 import type { DNSName, Withdrawal } from '../../crds/dns/dns-name.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
+import { isDeclaredRepaired } from '../../crds/machine/isolation.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { publicAddressOf } from '../../crds/machine/public-address.ts'
 import { isPublicAddress } from '../../crds/subnet/ipv4-range.ts'
@@ -27,7 +28,7 @@ export interface Fleet {
 export interface ProxyState {
   readonly machine: string
   readonly address: string | undefined
-  /** An `impaired` proxy runs, but is firewalled or cannot reach other machines. None runs without an Ingress. */
+  /** An `impaired` proxy runs, but is firewalled or its machine is isolated. None runs without an Ingress. */
   readonly health: 'healthy' | 'impaired' | 'not running' | 'excluded' | 'failed'
   /** The machine is about to reboot or to be removed. */
   readonly isLeaving: boolean
@@ -112,9 +113,11 @@ export function appliesTo({ address, machineName }: Withdrawal, proxy: ProxyStat
   return address === proxy.address || machineName === proxy.machine
 }
 
-function isStable({ status }: Readonly<DNSName>, proxy: ProxyState, { stableForMs }: Fleet): boolean {
+function isStable({ status }: Readonly<DNSName>, proxy: ProxyState, { machines, stableForMs }: Fleet): boolean {
   const withdrawal = status?.withdrawn?.find((each) => appliesTo(each, proxy))
   if (withdrawal === undefined) return true
+  const machine = machines.find(({ metadata }) => metadata.name === proxy.machine)
+  if (!withdrawal.planned && isDeclaredRepaired(machine?.status?.isolation)) return true
   return stableForMs(proxy.machine) >= (withdrawal.planned ? STABLE_MS.afterPlannedAbsence : STABLE_MS.afterFailure)
 }
 

@@ -9,7 +9,7 @@ import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { isOnLostMachine } from '../../lib/workloads/pod-state.ts'
 import type { FindMachine } from '../../lib/workloads/reachability.ts'
 import { type Backend, backendOfPod } from './backends.ts'
-import { isOutOfRotation, withdrawIsolated } from './isolation.ts'
+import { withdrawIsolated } from './isolation.ts'
 
 /** Unready containers are published only while no container passes its health check. */
 export function listComposeBackends(
@@ -22,7 +22,7 @@ export function listComposeBackends(
   const backends = pods.filter((pod) => canServe(pod, findMachine)).flatMap((pod) => backendOfPod(service, pod) ?? [])
   const hasHealthy = backends.some(({ endpoint }) => endpoint.conditions?.serving)
   const published = hasHealthy ? backends : backends.map(publishUnready)
-  return withdrawIsolated(service, published, (name) => isOutOfRotation(findMachine(name)))
+  return withdrawIsolated(service, published, findMachine)
 }
 
 function canServe(pod: Readonly<Pod>, findMachine: FindMachine): boolean {

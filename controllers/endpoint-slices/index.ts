@@ -24,7 +24,7 @@ import { createMutationCache } from '../mutation-cache.ts'
 import { createSelectorIndex } from '../selector-index.ts'
 import { type Backend, backendOfPod, backendOfUnit } from './backends.ts'
 import { listComposeBackends } from './compose.ts'
-import { isOutOfRotation, withdrawIsolated } from './isolation.ts'
+import { isIsolatedForDisk, isOutOfRotation, withdrawIsolated } from './isolation.ts'
 import { createServiceReconciler, selectorOf, serviceOf } from './reconcile.ts'
 import { addTopology } from './topology.ts'
 import type { WriterOptions } from './writer.ts'
@@ -50,6 +50,7 @@ const holderOf = ({ status }: Readonly<Unit>) => status?.machineName
 const endpointFactsOf = (machine: Readonly<Machine>) => [
   isMachineReady(machine),
   isOutOfRotation(machine),
+  isIsolatedForDisk(machine),
   zoneOf(machine),
 ]
 
@@ -71,7 +72,7 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
       return listComposeBackends(service, selected, machines.get)
     }
     const backends = keys.flatMap((key) => backendAt(service, key) ?? [])
-    return withdrawIsolated(service, backends, (name) => isOutOfRotation(machines.get(name)))
+    return withdrawIsolated(service, backends, machines.get)
   }
   const findZone = (machineName: string): string => {
     const machine = machines.get(machineName)

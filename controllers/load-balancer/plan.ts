@@ -3,7 +3,6 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import { findPortsError, PORT_IN_USE, PORTS_ERROR } from '../../crds/kubernetes/load-balancer.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { findDiskFailure } from '../../crds/machine/machine-faults.ts'
 import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import { setCondition } from '../../lib/controller/conditions.ts'
@@ -65,9 +64,9 @@ export function buildConditions({ service, portsError }: StatusUpdate, now: Date
   ]
 }
 
-/** An isolated machine reaches only its own endpoints, and one whose disk returns errors cannot update its routes. */
+/** An isolated machine may reach only its own endpoints, or be unable to update its routes. */
 export function canForward(machine: Readonly<Machine>): boolean {
-  return !isIsolated(machine) && findDiskFailure(machine)?.reason !== 'IOError'
+  return !isIsolated(machine)
 }
 
 /** Leaves out the machines that cannot forward, unless there are no others. */

@@ -19,7 +19,7 @@ export function mayRunTwice(pod: Readonly<Pod>, { claims, deployments }: Overlap
   return deployment === undefined || limitsOf(deployment).surge > 0
 }
 
-function writesData(pod: Readonly<Pod>): boolean {
+export function writesData(pod: Readonly<Pod>): boolean {
   const writesVolume = writableVolumes(pod).some(({ persistentVolumeClaim, nfs }) => persistentVolumeClaim ?? nfs)
   return writesVolume || listDataHostPaths(pod).length > 0 || findUnmountedData(pod) !== undefined
 }

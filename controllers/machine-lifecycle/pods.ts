@@ -133,7 +133,11 @@ export function applyToPod(
     }
     const eviction = { reason: 'DeletionByTaintManager', message } as const
     if (action.do === 'displace') {
-      const status = withDisruptionTarget({ conditions, phase: 'Unknown' }, eviction, now)
+      const status = withDisruptionTarget(
+        { conditions, ...(!action.eventReason && { phase: 'Unknown' }) },
+        eviction,
+        now,
+      )
       const body = { metadata: { resourceVersion }, status }
       await client.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal })
     } else if (action.do === 'remove')

@@ -1,13 +1,15 @@
 /**
- * The network-isolation controller owns the NetworkUnavailable condition of Machines, which the scheduler, endpoints,
- * load balancers and disruption budgets act on. A new leader keeps the stored conditions and restarts the delays.
+ * The network-isolation controller takes half-dead and flapping machines out of service. It owns `status.isolation` of
+ * Machines, and the condition NetworkUnavailable, which repeats that verdict if the cause is the pod network.
  */
+import { type Isolation, isOutOfService, REPAIRED_ANNOTATION } from '../../crds/machine/isolation.ts'
 import { Machine } from '../../crds/machine/machine.ts'
-import { findDisconnection, isIsolated, NETWORK_UNAVAILABLE } from '../../crds/machine/network-isolation.ts'
+import { findDiskFailure } from '../../crds/machine/machine-faults.ts'
+import { isIsolated, NETWORK_READY, NETWORK_UNAVAILABLE } from '../../crds/machine/network-isolation.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import { distinctChanges, type Informer } from '../../lib/client/informer.ts'
-import { setCondition } from '../../lib/controller/conditions.ts'
+import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import {
   type ControllerDeps,
   createController,
@@ -15,17 +17,12 @@ import {
   DONE,
   type Reconcile,
 } from '../../lib/controller/controller.ts'
+import type { EventDetails } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { systemClock } from '../../lib/time/clock.ts'
+import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
-import {
-  type Action,
-  type Connectivity,
-  type ConnectivityReport,
-  computeDelays,
-  plan,
-  readConnectivity,
-} from './plan.ts'
+import { type Connectivity, type ConnectivityReport, readConnectivity } from './faults.ts'
+import { type Action, computeDelays, plan } from './plan.ts'
 
 export interface NetworkIsolationOptions extends ControllerDeps {
   readonly client: Pick<ApiWriter, 'patch'>
@@ -34,8 +31,8 @@ export interface NetworkIsolationOptions extends ControllerDeps {
 }
 
 const ROUND = 'all machines'
-/** How often the delays are checked while a machine is disconnected or isolated. */
-const RECHECK_MS = 1_000
+/** How often the delays are checked while a machine is disconnected or isolated, and while it only has a record. */
+const RECHECK_MS = { unsettled: 1_000, recorded: 30_000 }
 
 const ISOLATED = {
   type: NETWORK_UNAVAILABLE,
@@ -44,58 +41,99 @@ const ISOLATED = {
   message: 'it gets no new pods, and no Service traffic that other machines can serve, until its pod network is stable',
 } as const
 
-const EVENTS = {
-  isolate: { type: 'Warning', reason: NETWORK_UNAVAILABLE, message: ISOLATED.message },
-  restore: { type: 'Normal', reason: 'NetworkRestored', message: 'it gets pods and Service traffic again' },
-  'fail-open': {
-    type: 'Warning',
-    reason: 'IsolationSuspended',
-    message: 'it gets pods and Service traffic again, because no other machine reports a working pod network',
-  },
-} as const
-
 export function createNetworkIsolation(options: NetworkIsolationOptions): Runnable {
   const { machines, log, clock = systemClock, leaseDurationMs = DEFAULT_LEASE_DURATION_MS } = options
   const delays = computeDelays(leaseDurationMs)
-  const observe = createObserver()
+  const observe = createObserver(clock)
   const reconcile: Reconcile = async (_, { signal }) => {
-    const reports = observe(machines.list(), clock.monotonicMs())
-    for (const action of plan(reports, delays)) await writeUnlessChanged(() => apply(options, action, signal))
+    const reports = observe(machines.list())
+    for (const action of plan(reports, delays, clock.now()))
+      await writeUnlessChanged(() => apply(options, action, signal))
     const isUnsettled = reports.some(
-      ({ machine, connectivity }) => connectivity === 'disconnected' || isIsolated(machine),
+      ({ machine, connectivity, ageMs }) =>
+        connectivity === 'disconnected' || isIsolated(machine) || ageMs < delays.isolateAfterMs,
     )
-    return isUnsettled ? { requeueAfterMs: RECHECK_MS } : DONE
+    if (isUnsettled) return { requeueAfterMs: RECHECK_MS.unsettled }
+    return reports.some(({ machine }) => machine.status?.isolation) ? { requeueAfterMs: RECHECK_MS.recorded } : DONE
   }
   const controller = createController({ name: 'network-isolation', reconcile, log, clock })
-  const changes = distinctChanges(machines, (machine) => [readConnectivity(machine), isIsolated(machine)])
+  const changes = distinctChanges(machines, plannedFields)
   const trigger = createTrigger('network-isolation trigger', [changes], () => controller.enqueue(ROUND))
   return group('network-isolation', [controller, trigger])
 }
 
-/** Measures the age of each report on this process's clock, because those of the machines may be wrong. */
-function createObserver(): (machines: readonly Readonly<Machine>[], nowMs: number) => ConnectivityReport[] {
+function plannedFields(machine: Readonly<Machine>): unknown {
+  const { metadata, status } = machine
+  return [
+    readConnectivity(machine),
+    findCondition(status?.conditions, 'Ready')?.status,
+    findDiskFailure(machine)?.reason,
+    status?.peerLinks,
+    status?.isolation,
+    metadata.annotations?.[REPAIRED_ANNOTATION],
+  ]
+}
+
+/**
+ * Measures the age of each report on this process's clock, because those of the machines may be wrong. Only a new leader
+ * relies on them, since the failure that it has to judge is often that of its predecessor.
+ */
+function createObserver(clock: Clock): (machines: readonly Readonly<Machine>[]) => ConnectivityReport[] {
   let transitions = new Map<string, { readonly connectivity: Connectivity; readonly atMs: number }>()
-  return (machines, nowMs) => {
+  return (machines) => {
+    const nowMs = clock.monotonicMs()
     const previous = transitions
     transitions = new Map()
     return machines.map((machine) => {
       const connectivity = readConnectivity(machine)
       const last = previous.get(machine.metadata.name)
-      const atMs = last?.connectivity === connectivity ? last.atMs : nowMs
+      const initialAgeMs = last || connectivity === 'disconnected' ? 0 : readAgeMs(machine, clock.now())
+      const atMs = last?.connectivity === connectivity ? last.atMs : nowMs - initialAgeMs
       transitions.set(machine.metadata.name, { connectivity, atMs })
       return { machine, connectivity, ageMs: nowMs - atMs }
     })
   }
 }
 
+function readAgeMs({ status }: Readonly<Machine>, now: Date): number {
+  const conditions = (status?.conditions ?? []).filter(({ type }) => type === 'Ready' || type === NETWORK_READY)
+  const changedAtMs = Math.max(0, ...conditions.map(({ lastTransitionTime }) => Date.parse(lastTransitionTime) || 0))
+  return Math.max(0, now.getTime() - changedAtMs)
+}
+
 async function apply(options: NetworkIsolationOptions, action: Action, signal: AbortSignal): Promise<void> {
   const { client, events, log, clock = systemClock } = options
-  const { machine } = action
+  const { machine, isolation } = action
   const { name, resourceVersion } = machine.metadata
-  const others = machine.status?.conditions?.filter(({ type }) => type !== NETWORK_UNAVAILABLE)
-  const conditions = action.do === 'isolate' ? setCondition(others, ISOLATED, clock.now()) : others
-  const body = { metadata: { resourceVersion }, status: { conditions } }
+  const stored = machine.status?.conditions
+  const conditions =
+    isOutOfService(isolation) && isolation.reason === 'PodNetwork'
+      ? setCondition(stored, ISOLATED, clock.now())
+      : stored?.filter(({ type }) => type !== NETWORK_UNAVAILABLE)
+  const body = { metadata: { resourceVersion }, status: { conditions, isolation: toMergePatch(isolation) } }
   await client.patch(Machine, name, { type: 'merge', subresource: 'status', body, signal })
-  events.record(machine, EVENTS[action.do])
-  log.info({ do: action.do, machine: name, reason: findDisconnection(machine)?.reason }, 'action applied')
+  const event = buildEvent(action)
+  if (event) events.record(machine, event)
+  log.info({ do: action.do, machine: name, isolation }, 'action applied')
+}
+
+function toMergePatch(isolation: Isolation | undefined): object | null {
+  return isolation ? { ...isolation, until: isolation.until ?? null, bootID: isolation.bootID ?? null } : null
+}
+
+function buildEvent({ do: verb, machine, isolation }: Action): EventDetails | undefined {
+  const isNetwork = (isolation ?? machine.status?.isolation)?.reason === 'PodNetwork'
+  const restored = 'it gets pods and Service traffic again'
+  if (verb === 'restore')
+    return { type: 'Normal', reason: isNetwork ? 'NetworkRestored' : 'Restored', message: restored }
+  if (verb === 'fail-open')
+    return {
+      type: 'Warning',
+      reason: 'IsolationSuspended',
+      message: `${restored}, because no other machine is healthy`,
+    }
+  if (verb !== 'isolate') return undefined
+  if (isNetwork) return { type: 'Warning', reason: NETWORK_UNAVAILABLE, message: ISOLATED.message }
+  const message = `it gets no Service traffic that other machines can serve, because ${isolation?.message}`
+  return { type: 'Warning', reason: 'Isolated', message }
 }

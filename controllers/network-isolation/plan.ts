@@ -1,42 +1,43 @@
-/** Decides which machines are isolated, from the NetworkReady conditions of the whole fleet. Pure. */
+/** Decides when a machine is taken out of service, and when it returns. Pure. */
+import { type Isolation, isOutOfService, REPAIRED_ANNOTATION } from '../../crds/machine/isolation.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import {
-  findDisconnection,
-  isIsolated,
-  NETWORK_READY,
-  PEERS_REACHABLE,
-  PEERS_UNREACHABLE,
-} from '../../crds/machine/network-isolation.ts'
+import { NETWORK_UNAVAILABLE, PEERS_REACHABLE } from '../../crds/machine/network-isolation.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-
-/** `inconclusive`: the agent is starting, or its fault does not show whether traffic passes. */
-export type Connectivity = 'connected' | 'disconnected' | 'inconclusive' | 'down'
-
-export interface ConnectivityReport {
-  readonly machine: Readonly<Machine>
-  readonly connectivity: Connectivity
-  /** How long the connectivity has been unchanged. */
-  readonly ageMs: number
-}
+import { formatTime } from '../../lib/time/format.ts'
+import { type ConnectivityReport, type Fault, findFaults } from './faults.ts'
 
 export interface Delays {
   readonly isolateAfterMs: number
+  /** The hold-back after a first fault. */
   readonly restoreAfterMs: number
 }
 
-/** `restore`: the machine has recovered. `fail-open`: it has not, but the rest of the fleet is no better. */
 export interface Action {
-  readonly do: 'isolate' | 'restore' | 'fail-open'
+  /**
+   * `restore`: the machine has recovered. `fail-open`: it may not have, but the rest of the fleet is no better.
+   * `record`: it stays in or out of service, and only its record changes.
+   */
+  readonly do: 'isolate' | 'hold-back' | 'restore' | 'fail-open' | 'record'
   readonly machine: Readonly<Machine>
+  /** Undefined removes the record. */
+  readonly isolation: Isolation | undefined
 }
 
-export function readConnectivity(machine: Readonly<Machine>): Connectivity {
-  if (!isMachineReady(machine)) return 'down'
-  if (findDisconnection(machine)) return 'disconnected'
-  if (findCondition(machine.status?.conditions, PEERS_REACHABLE)) return 'inconclusive'
-  return findCondition(machine.status?.conditions, NETWORK_READY)?.status === 'True' ? 'connected' : 'inconclusive'
+type Step = Omit<Action, 'machine'>
+
+interface Context {
+  readonly fault: Fault | undefined
+  readonly isFleetWide: boolean
+  readonly delays: Delays
+  readonly now: Date
 }
+
+const SECOND_LOSS_HOLD_MS = 30_000
+const MAX_HOLD_MS = 600_000
+/** The time in service after which a machine's failures no longer count. */
+const FORGET_AFTER_MS = 900_000
+/** Outlasts the probation of the machine's address in DNS, which a declared repair ends. */
+const REPAIR_KEPT_MS = 180_000
 
 /** The probe's timeouts grow with the lease duration, so these do too. */
 export function computeDelays(leaseDurationMs: number): Delays {
@@ -48,46 +49,100 @@ export function computeDelays(leaseDurationMs: number): Delays {
   }
 }
 
-export function plan(reports: readonly ConnectivityReport[], delays: Delays): Action[] {
-  // A machine that is down has no vote, and keeps its condition so that a reboot does not end its isolation.
-  const running = reports.filter(({ connectivity }) => connectivity !== 'down')
-  const isolated = running.filter(({ machine }) => isIsolated(machine))
-  const members = running.filter(({ machine }) => !isIsolated(machine))
-  if (isFleetWideFault(members)) return isolated.map(({ machine }) => ({ do: 'fail-open', machine }))
-
-  const recovered = isolated.filter((report) => !isDisconnected(report) && report.ageMs >= delays.restoreAfterMs)
-  const confirmed = findOutvoted(members, isolated.length, delays)
-  return [
-    ...recovered.map(({ machine }): Action => ({ do: 'restore', machine })),
-    ...confirmed.map(({ machine }): Action => ({ do: 'isolate', machine })),
-  ]
+export function plan(reports: readonly ConnectivityReport[], delays: Delays, now: Date): Action[] {
+  const { faults, isFleetWide } = findFaults(reports, delays.isolateAfterMs)
+  return reports.flatMap((report): Action[] => {
+    const { machine } = report
+    const context: Context = { fault: faults.get(machine.metadata.name), isFleetWide, delays, now }
+    const step = report.connectivity === 'down' ? planDown(machine, context) : planRunning(machine, context)
+    return step ? [{ ...step, machine }] : []
+  })
 }
 
-function isFleetWideFault(members: readonly ConnectivityReport[]): boolean {
-  // The last member has only isolated peers, so it is expected to reach none.
-  if (members.length === 1 && members.every(blamesPeers)) return false
-  return members.every(isDisconnected)
+/** A machine that is down keeps its isolation, so that a reboot does not end it. */
+function planDown(machine: Readonly<Machine>, { fault, now }: Context): Step | undefined {
+  const current = machine.status?.isolation
+  if (!fault?.isConfirmed || isFailing(current)) return undefined
+  const isolation = recordFailure(machine, fault, now)
+  return isolation.failures > 1
+    ? { do: 'isolate', isolation }
+    : { do: 'record', isolation: { ...isolation, phase: 'Lost' } }
 }
 
-/** The disconnected members, provided that at least as many machines stay connected as would be isolated. */
-function findOutvoted(
-  members: readonly ConnectivityReport[],
-  isolatedCount: number,
-  delays: Delays,
-): ConnectivityReport[] {
-  // Both sides must be stable, or the first to report a fleet-wide fault and the last to recover would be blamed.
-  const stable = members.filter(({ ageMs }) => ageMs >= delays.isolateAfterMs)
-  const connectedCount = stable.filter(({ connectivity }) => connectivity === 'connected').length
-  if (isolatedCount + members.filter(isDisconnected).length > connectedCount) return []
-  const suspects = stable.filter(isDisconnected)
-  // Silence can be the fault of either side, unless two other machines reach each other.
-  return connectedCount >= 2 ? suspects : suspects.filter((suspect) => !blamesPeers(suspect))
+function planRunning(machine: Readonly<Machine>, context: Context): Step | undefined {
+  const { fault, isFleetWide, now } = context
+  const current = machine.status?.isolation
+  if (current === undefined && findCondition(machine.status?.conditions, NETWORK_UNAVAILABLE)) {
+    const inherited = { reason: 'PodNetwork', message: 'an earlier release found its pod network cut off' } as const
+    return { do: 'record', isolation: recordFailure(machine, fault ?? inherited, now) }
+  }
+  if (isFleetWide && isOutOfService(current)) return { do: 'fail-open', isolation: returnToService(current, now) }
+  if (fault && (fault.isConfirmed || isOutOfService(current))) {
+    if (current?.phase !== 'Isolated') return { do: 'isolate', isolation: recordFailure(machine, fault, now) }
+    const { reason, message } = fault
+    return reason === current.reason ? undefined : { do: 'isolate', isolation: { ...current, reason, message } }
+  }
+  return current && planRecovery(machine, current, context)
 }
 
-function isDisconnected({ connectivity }: ConnectivityReport): boolean {
-  return connectivity === 'disconnected'
+function planRecovery(machine: Readonly<Machine>, current: Isolation, { delays, now }: Context): Step | undefined {
+  const returning = isOutOfService(current) ? 'restore' : 'record'
+  if (current.failures > 0 && machine.metadata.annotations?.[REPAIRED_ANNOTATION] === current.failedAt) {
+    const isolation: Isolation = { ...current, phase: 'InService', failures: 0, until: after(now, REPAIR_KEPT_MS) }
+    return { do: returning, isolation }
+  }
+  if (current.phase === 'InService')
+    return hasPassed(current, FORGET_AFTER_MS, now) ? { do: 'record', isolation: undefined } : undefined
+  const holdMs = computeHoldMs(current, delays)
+  if (current.phase === 'HeldBack')
+    return hasPassed(current, holdMs, now) ? { do: 'restore', isolation: returnToService(current, now) } : undefined
+
+  if (wasOrderlyReboot(machine, current)) {
+    const failures = current.failures - 1
+    return { do: returning, isolation: failures > 0 ? returnToService({ ...current, failures }, now) : undefined }
+  }
+  if (current.phase === 'Lost') return { do: 'record', isolation: returnToService(current, now) }
+  // A restarted agent does not know yet whether the fault has ended.
+  if (current.reason === 'PodNetwork' && findCondition(machine.status?.conditions, PEERS_REACHABLE)) return undefined
+  return { do: 'hold-back', isolation: { ...current, phase: 'HeldBack', until: after(now, holdMs) } }
 }
 
-function blamesPeers({ machine }: ConnectivityReport): boolean {
-  return findDisconnection(machine)?.reason === PEERS_UNREACHABLE
+function isFailing(isolation: Isolation | undefined): boolean {
+  return isolation?.phase === 'Lost' || isolation?.phase === 'Isolated'
+}
+
+/** A fault that is found when a lost machine returns belongs to the same failure. */
+function recordFailure(
+  { status }: Readonly<Machine>,
+  { reason, message }: Pick<Fault, 'reason' | 'message'>,
+  now: Date,
+): Isolation {
+  const { isolation: current, bootID } = status ?? {}
+  if (current?.phase === 'Lost') return { ...current, phase: 'Isolated', reason, message }
+  const failures = (current?.failures ?? 0) + 1
+  return { phase: 'Isolated', reason, message, failures, failedAt: now.toISOString(), ...(bootID && { bootID }) }
+}
+
+function returnToService(isolation: Isolation, now: Date): Isolation {
+  return { ...isolation, phase: 'InService', until: after(now, FORGET_AFTER_MS) }
+}
+
+/** Agents up to 0.4.0 report no reason for a reboot, and get the benefit of the doubt. */
+function wasOrderlyReboot({ status }: Readonly<Machine>, { reason, bootID }: Isolation): boolean {
+  return reason === 'MachineLost' && status?.bootID !== bootID && status?.lastReboot?.reason !== 'Crash'
+}
+
+function computeHoldMs({ reason, failures }: Isolation, { restoreAfterMs }: Delays): number {
+  if (reason === 'MachineLost') return Math.min(SECOND_LOSS_HOLD_MS * 2 ** (failures - 2), MAX_HOLD_MS)
+  return Math.min(restoreAfterMs * 2 ** (failures - 1), Math.max(MAX_HOLD_MS, restoreAfterMs))
+}
+
+/** A deadline that is much further away than its period predates a step of the clock. */
+function hasPassed({ until = '' }: Isolation, periodMs: number, now: Date): boolean {
+  const remainingMs = Date.parse(until) - now.getTime()
+  return !(remainingMs > 0 && remainingMs <= 2 * periodMs)
+}
+
+function after(now: Date, delayMs: number): string {
+  return formatTime(new Date(now.getTime() + delayMs))
 }

@@ -4,6 +4,7 @@ import { defineKind, type ObjectOf } from '../kind/kind.ts'
 import { Conditions, Quantity, Taint } from '../kind/metadata.ts'
 import { AgentFeatures } from './agent-features.ts'
 import { checkDrainRequest, DrainRequest, DrainStatus, dropCanceledRequest } from './drain-fields.ts'
+import { Isolation, PeerLink } from './isolation.ts'
 import { LastReboot } from './last-reboot.ts'
 import { LeftBehindData } from './left-behind-data.ts'
 import { ClosedSockets, MachineSockets } from './listening-sockets.ts'
@@ -138,6 +139,13 @@ export const Machine = defineKind({
         machineID: z.string().optional().describe('Contents of /etc/machine-id: 32 hexadecimal digits.'),
         bootID: z.string().optional().describe('Identifier of the current boot. It changes on every reboot.'),
         lastReboot: LastReboot.optional().describe('The most recent reboot since the machine joined.'),
+        isolation: Isolation.optional().describe(
+          'Recent failures of the machine, and whether they keep it out of service. Set by a controller.',
+        ),
+        peerLinks: z
+          .array(PeerLink)
+          .optional()
+          .describe("Results of the agent's probes of other machines. Absent while all of them succeed."),
         addresses: z
           .array(
             z.strictObject({

@@ -1,8 +1,10 @@
 /**
  * A machine's membership in the pod network. Its agent reports its own view in NetworkReady. The network-isolation
- * controller compares the reports of all machines, and sets NetworkUnavailable on those that it isolates.
+ * controller compares the reports of all machines, and sets NetworkUnavailable on those that it isolates for their
+ * network.
  */
 import type { Condition } from '../kind/metadata.ts'
+import { isOutOfService } from './isolation.ts'
 import type { Machine } from './machine.ts'
 
 export const NETWORK_READY = 'NetworkReady'
@@ -18,6 +20,7 @@ export const NETWORK_UNAVAILABLE_TAINT = {
 
 /** The reason of a machine that answers probes itself, although it gets no answer to its own. */
 export const PEERS_UNREACHABLE = 'PeersUnreachable'
+export const LARGE_PACKETS_DROPPED = 'LargePacketsDropped'
 
 /** The other reasons describe a missing feature, a failure of the probe itself, or a path with two possible causes. */
 const DISCONNECTED_REASONS: ReadonlySet<string> = new Set([
@@ -37,8 +40,24 @@ export function findDisconnection(machine: MachineStatus): Condition | undefined
   )
 }
 
-/** An isolated machine gets no new pods, and no Service traffic that another machine can serve. */
+/** An isolated or held-back machine gets no Service traffic that another machine can serve. */
 export function isIsolated(machine: MachineStatus | undefined): boolean {
-  const conditions = machine?.status?.conditions ?? []
-  return conditions.some(({ type, status }) => type === NETWORK_UNAVAILABLE && status === 'True')
+  const { isolation, conditions = [] } = machine?.status ?? {}
+  // Controllers up to 0.5.0 write only the condition.
+  return (
+    isOutOfService(isolation) ||
+    conditions.some(({ type, status }) => type === NETWORK_UNAVAILABLE && status === 'True')
+  )
+}
+
+/** The machine is isolated, although it has no fault at present. */
+export function isHeldBack(machine: MachineStatus | undefined): boolean {
+  return machine?.status?.isolation?.phase === 'HeldBack'
+}
+
+/** Completes "it is" for an isolated machine, and for a workload on it. */
+export function describeIsolation(machine: MachineStatus | undefined): string {
+  if (isHeldBack(machine)) return 'held back after a failure'
+  const reason = machine?.status?.isolation?.reason ?? 'PodNetwork'
+  return reason === 'PodNetwork' ? 'outside the pod network' : 'out of service'
 }

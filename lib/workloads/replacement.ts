@@ -18,7 +18,7 @@ export function isReplica(pod: Readonly<Pod>): boolean {
 }
 
 /**
- * The replica was evicted from a lost machine but not deleted, so that it can serve again if the machine returns. Its
+ * The replica was evicted from a lost or isolated machine but not deleted, so that it can serve again if the machine returns. Its
  * controller replaces it, and deletes it when the replacement is available.
  */
 export function isDisplaced(pod: Readonly<Pod>): boolean {

@@ -239,6 +239,73 @@ spec:
                   required:
                     - reason
                     - bootTime
+                isolation:
+                  description: Recent failures of the machine, and whether they keep it out of service. Set by a controller.
+                  type: object
+                  properties:
+                    phase:
+                      type: string
+                      enum:
+                        - Lost
+                        - Isolated
+                        - HeldBack
+                        - InService
+                      description: Isolated while the fault lasts, HeldBack after it, and then InService. Lost is a first loss, which has no
+                        hold-back.
+                    reason:
+                      type: string
+                      enum:
+                        - DiskFailure
+                        - PodNetwork
+                        - MachineLost
+                      description: Kind of the last failure.
+                    message:
+                      type: string
+                      description: Cause of the last failure.
+                    failures:
+                      type: integer
+                      minimum: 0
+                      description: Number of recent failures. Each doubles the hold-back.
+                      format: int64
+                    failedAt:
+                      type: string
+                      format: date-time
+                      pattern: ^(?:(?:\d\d[2468][048]|\d\d[13579][26]|\d\d0[48]|[02468][048]00|[13579][26]00)-02-29|\d{4}-(?:(?:0[13578]|1[02])-(?:0[1-9]|[12]\d|3[01])|(?:0[469]|11)-(?:0[1-9]|[12]\d|30)|(?:02)-(?:0[1-9]|1\d|2[0-8])))T(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?(?:Z))$
+                      description: Time at which the last failure was confirmed.
+                    bootID:
+                      description: Boot during which the machine failed.
+                      type: string
+                    until:
+                      description: Time at which a HeldBack machine returns, or at which the failures of one InService are forgotten.
+                      type: string
+                      format: date-time
+                      pattern: ^(?:(?:\d\d[2468][048]|\d\d[13579][26]|\d\d0[48]|[02468][048]00|[13579][26]00)-02-29|\d{4}-(?:(?:0[13578]|1[02])-(?:0[1-9]|[12]\d|3[01])|(?:0[469]|11)-(?:0[1-9]|[12]\d|30)|(?:02)-(?:0[1-9]|1\d|2[0-8])))T(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?(?:Z))$
+                  required:
+                    - phase
+                    - reason
+                    - message
+                    - failures
+                    - failedAt
+                peerLinks:
+                  description: Results of the agent's probes of other machines. Absent while all of them succeed.
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      machineName:
+                        type: string
+                        description: Name of the probed machine.
+                      state:
+                        type: string
+                        enum:
+                          - Working
+                          - Silent
+                          - Flapping
+                          - LargePacketsDropped
+                        description: Result of the probes of its pod network.
+                    required:
+                      - machineName
+                      - state
                 addresses:
                   description: Addresses at which the machine is reachable.
                   type: array

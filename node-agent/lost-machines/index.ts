@@ -17,10 +17,13 @@ import { systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import { leaseOf } from '../network/lease.ts'
+import type { Elements } from '../network/listing.ts'
 import { HOST_NAMESPACE, listContainerNamespaces } from '../network/sockets.ts'
 import { createWarnOnce } from '../warn-once.ts'
+import { createDepartedSweeper } from './departed.ts'
 import {
   type LeaseHolder,
+  listIsolated,
   listOtherHolders,
   listResets,
   listSuspects,
@@ -39,6 +42,8 @@ export interface LostMachinesOptions extends Pick<SweepOptions, 'isWorkload'> {
   readonly network: Pick<MachineNetwork, 'localRange' | 'subnets' | 'subscribe' | 'subscribeToSubnets'>
   /** Called when the set of unreachable machines changes. */
   readonly onUnreachable: (peers: readonly Peer[]) => void
+  /** The Service rules that the kernel has. */
+  readonly readRules: () => Elements
   readonly log: Logger
 }
 
@@ -65,6 +70,7 @@ async function run(options: Options, signal: AbortSignal): Promise<void> {
   const publisher = createResetPublisher(options, signal)
   const disconnect = createDisconnector(options, publisher.add)
   const followResets = createResetFollower(options)
+  const sweepDeparted = createDepartedSweeper()
   let holders: readonly LeaseHolder[] = []
   let removed: readonly RemovedPeer[] = []
   let isCleanedUp = false
@@ -81,7 +87,9 @@ async function run(options: Options, signal: AbortSignal): Promise<void> {
     const suspects = analysis.network?.backend.type === 'alloc' ? [] : [...listSuspects(holders), ...removed]
     await disconnect(await findUnreachable(suspects))
     if (analysis.network) await followResets(listResets(holders, machineName))
-    return suspects.length > 0 ? { requeueAfterMs: PROBE_INTERVAL_MS } : DONE
+    const isolated = listIsolated(analysis.leases)
+    await sweepDeparted(isolated, options.readRules())
+    return suspects.length + isolated.length > 0 ? { requeueAfterMs: PROBE_INTERVAL_MS } : DONE
   }
   const onError = (error: unknown): void => warnOnce('failed to end the connections to a lost machine', error)
   const schedule = { retry: { delayMs: RETRY, onError }, coalesceMs: COALESCE_MS }

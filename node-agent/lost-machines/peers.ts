@@ -59,6 +59,15 @@ export function listSuspects(holders: readonly LeaseHolder[]): Peer[] {
   })
 }
 
+/** Includes this machine, whose own pods may be connected to a backend that hangs. */
+export function listIsolated(leases: readonly Lease[]): Peer[] {
+  return leases.flatMap((lease) => {
+    const { spec, status } = lease.subnet
+    if (spec.machineName === undefined || status?.machineState !== 'Isolated') return []
+    return [{ machineName: spec.machineName, range: lease.range, hostAddresses: listHostAddresses(lease) }]
+  })
+}
+
 /** Adds the holders whose lease was deleted, and drops the ranges that are leased again. */
 export function trackRemoved(
   removed: readonly RemovedPeer[],

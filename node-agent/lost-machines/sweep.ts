@@ -24,7 +24,7 @@ export interface SweepOptions {
 /** The real remote address of each socket that sees another one, by `formatPair`. */
 type Translations = ReadonlyMap<string, string>
 
-const NAMESPACES_AT_ONCE = 4
+export const NAMESPACES_AT_ONCE = 4
 
 /** Calls `onFound` for each socket that is to be aborted. A failure in one namespace does not stop the others. */
 export async function sweep<P extends Peer>(

@@ -129,6 +129,7 @@ export function statusChange(
     ...buildOptionalList('containerFiles', before, seen),
     ...buildOptionalList('leftBehindData', before, seen),
     ...buildOptionalList('offenders', before, seen),
+    ...buildOptionalList('peerLinks', before, { peerLinks: seen.network?.peerLinks ?? [] }),
     ...(seen.cloudConfig && { cloudConfig: seen.cloudConfig }),
     ...(seen.update && { update: updateStatus(before.update, seen.update, now) }),
     ...(seen.update?.slots && { updateSlots: seen.update.slots }),
@@ -158,9 +159,10 @@ function buildOptionalList(
     | 'preparedTemplates'
     | 'containerFiles'
     | 'leftBehindData'
-    | 'offenders',
+    | 'offenders'
+    | 'peerLinks',
   before: Status,
-  seen: MachineFacts,
+  seen: Partial<MachineFacts & Pick<NetworkState, 'peerLinks'>>,
 ): Partial<Status> {
   const items = seen[field]
   if (items === undefined) return {}

@@ -75,6 +75,8 @@ export interface MachineServices extends Runnable {
   forwardHostPorts(ports: readonly HostPort[]): void
   /** Replaces the machines whose endpoints are skipped. */
   setUnreachable(peers: readonly Peer[]): void
+  /** The rules that were last applied. */
+  readRules(): Elements
   readonly isInRotation: IsInRotation
   /** On all machines, without the terminating ones. 0 until Services are known. */
   countEndpoints(namespace: string, serviceName: string): number
@@ -94,14 +96,19 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
   const checkpoint = createCheckpoint<readonly HostPort[]>(options.dataDir, 'host-ports', systemClock.monotonicMs)
   let unreachable: readonly Peer[] = []
   let hostPorts: readonly HostPort[] | undefined
+  let rules: Elements = new Map()
+  const onRules = (applied: Elements): void => {
+    rules = applied
+  }
   return {
     name: 'services',
     async start(signal) {
       const saved = await checkpoint.read(Array.isArray)
       hostPorts ??= saved ?? []
       const state = { hostPorts: () => hostPorts ?? [], unreachable: () => unreachable }
-      await run({ ...options, onKnown, onApplied: catchUp.markApplied, ...state }, loop, signal)
+      await run({ ...options, onKnown, onRules, onApplied: catchUp.markApplied, ...state }, loop, signal)
     },
+    readRules: () => rules,
     isInRotation: (uid) => known?.isInRotation(uid) ?? false,
     countEndpoints: (namespace, serviceName) => known?.countEndpoints(`${namespace}/${serviceName}`) ?? 0,
     setUnreachable(peers) {
@@ -130,6 +137,7 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
 
 type RunOptions = ServicesOptions & {
   readonly onKnown: (known: ServiceCache | undefined) => void
+  readonly onRules: (rules: Elements) => void
   readonly onApplied: (objects: Objects) => void
   readonly hostPorts: () => readonly HostPort[]
   readonly unreachable: () => readonly Peer[]
@@ -195,7 +203,7 @@ async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Prom
 type ProxierResult = Result & { readonly applied?: Objects }
 
 function createProxier(
-  { machineName, network, hostPorts, unreachable, onPortConflicts, onListenersChange, events }: RunOptions,
+  { machineName, network, hostPorts, unreachable, onPortConflicts, onListenersChange, onRules, events }: RunOptions,
   warnOnce: WarnOnce,
 ) {
   const listenerBackoff = createBackoff(RETRY)
@@ -238,6 +246,7 @@ function createProxier(
     }, onRejected)
     // The network is about to create the table, or has just removed it.
     if (after === undefined) return { requeueAfterMs: RETRY.firstMs }
+    onRules(after)
     const machinePorts = { address: network.machines().get(machineName) ?? '', context, listensAt }
     const conflicts = known.loadBalancers()?.flatMap((state) => findPortConflicts(state, machinePorts))
     if (conflicts) onPortConflicts?.(conflicts.slice(0, MAX_PORT_CONFLICTS))

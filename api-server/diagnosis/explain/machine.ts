@@ -5,6 +5,7 @@ import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
+import { describeHoldBack, isOutOfService } from '../../../crds/machine/isolation.ts'
 import { describeReboot } from '../../../crds/machine/last-reboot.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { DISK_CONDITIONS, DISK_FAILURE, describeFault, findPodFault } from '../../../crds/machine/machine-faults.ts'
@@ -41,6 +42,7 @@ export function explainMachine({ machine, units, pods = [], policy }: MachineSna
   const active = isSilent ? undefined : units.filter(isActive).length
   const facts = [
     ...obstacles(machine),
+    ...describeLastFailure(machine),
     ...otherConditions(machine),
     ...update,
     ...(machine.status?.lastReboot ? [`last ${describeReboot(machine.status.lastReboot)}`] : []),
@@ -93,11 +95,21 @@ function availability({ metadata, spec, status }: Readonly<Machine>): Omit<Expla
 }
 
 function explainIsolation(machine: Pick<Machine, 'metadata' | 'status'>): Omit<Explanation, 'because'> {
-  if (!findDisconnection(machine))
+  const isolation = machine.status?.isolation
+  if (isolation?.phase === 'HeldBack') {
+    const next = [`if it is repaired: flotilla uncordon ${machine.metadata.name}`]
+    return { verdict: describeHoldBack(isolation), tone: 'warn', next }
+  }
+  if (isolation === undefined && !findDisconnection(machine))
     return { verdict: 'is waiting for its pod network to be stable', tone: 'warn', next: [] }
   const repair = 'fix the cause that NetworkReady reports; a machine behind NAT needs the WireGuard backend'
   const drain = `or move its workloads: flotilla drain ${machine.metadata.name}`
   return { verdict: 'is outside the pod network', tone: 'warn', next: [repair, drain] }
+}
+
+function describeLastFailure({ status }: Readonly<Machine>): string[] {
+  const isolation = status?.isolation
+  return isOutOfService(isolation) ? [`taken out of service: ${isolation.message}`] : []
 }
 
 function nextFor(name: string, { status, reason }: Condition): string[] {

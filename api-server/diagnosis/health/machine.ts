@@ -6,6 +6,7 @@ import { DataCopy, Machine, Pod, Subnet, Unit, UpdatePolicy } from '../../../crd
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { DRAINED } from '../../../crds/machine/drain.ts'
+import { isOutOfService } from '../../../crds/machine/isolation.ts'
 import { DISK_CONDITIONS, findDiskFailure, findPodFault } from '../../../crds/machine/machine-faults.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import { CERTIFICATE_EXPIRED } from '../../../crds/machine/machine-removal.ts'
@@ -98,10 +99,26 @@ export function checkMachine(machine: Readonly<Machine>, view: View): HealthResu
   if (disk) return { ...checkCondition(machine, disk, view), affected: undefined }
   const conditions = (machine.status?.conditions ?? []).filter(({ type }) => !isConsequence(type, machine))
   const parts = conditions.map((condition) => checkCondition(machine, condition, view))
-  parts.push(checkUpdate(machine, view), checkBlockedReboot(machine))
+  parts.push(checkIsolation(machine), checkUpdate(machine, view), checkBlockedReboot(machine))
   parts.push(checkServiceRange(machine, view), checkDrainRequest(machine, view), checkAgentLoops(machine, view))
   const isBusy = isAnyProgressing(parts) || isRebooting(machine, view)
   return { ...(firstFailure(parts) ?? (isBusy ? PROGRESSING : HEALTHY)), affected: undefined }
+}
+
+/** The hold-back after a single failure is short, and no problem. */
+function checkIsolation(machine: Readonly<Machine>): HealthResult {
+  const { name } = machine.metadata
+  const isolation = machine.status?.isolation
+  if (!isOutOfService(isolation)) return HEALTHY
+  const { phase, reason, message, failures, failedAt } = isolation
+  const details = { machine: name, since: failedAt, inputs: [] }
+  if (phase === 'HeldBack' && failures > 1)
+    return failed(machine, 'MachineFlapping', `it keeps failing; the last time, ${message}`, details)
+  // Only its peers may have noticed the fault.
+  const isUnreported = findCondition(machine.status?.conditions, NETWORK_READY)?.status !== 'False'
+  if (phase === 'Isolated' && reason === 'PodNetwork' && isUnreported)
+    return failed(machine, 'NetworkNotReady', message, details)
+  return PROGRESSING
 }
 
 /** Each attempt to reboot drains the machine again, and the DNS server listens on the pod network. */

@@ -5,6 +5,7 @@ import { Lease, Machine, Pod, StatefulSet, Unit } from '../../../crds/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isPrimary } from '../../../crds/kubernetes/replicated-claims.ts'
 import { findDiskFailure } from '../../../crds/machine/machine-faults.ts'
+import { isIsolated } from '../../../crds/machine/network-isolation.ts'
 import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
@@ -57,7 +58,7 @@ export const evictedUnits: Detector<Unit> = {
   detect: ({ spec: { machineName } }, unit, related) => {
     if (!machineName || machineName === unit.spec.machineName || unit.spec.desiredState === 'inactive') return []
     const machine = related.find(Machine, machineName) as Machine | undefined
-    if (machine && isMachineReady(machine) && !findDiskFailure(machine)) return []
+    if (machine && isMachineReady(machine) && !findDiskFailure(machine) && !isIsolated(machine)) return []
     const object = toRef(findWorkload(unit, related))
     const cause = `machine ${machineName} is unavailable`
     return [{ type: 'Problem', object, reason: EVICTED, summary: describeEviction(machineName), cause }]

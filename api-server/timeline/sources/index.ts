@@ -28,6 +28,7 @@ import {
   placedUnits,
   startedPods,
 } from './failovers.ts'
+import { createSessionDetector, isolationChanges } from './isolation.ts'
 import { machineChanges } from './machines.ts'
 import { RecentEntries } from './recent-entries.ts'
 
@@ -43,6 +44,7 @@ const DETECTORS: readonly Detector[] = [
   unitCrashes,
   failedJobs,
   machineChanges,
+  isolationChanges,
   newPrimaries,
   evictedPods,
   evictedUnits,
@@ -98,7 +100,8 @@ function watchChanges({ registry, log }: SourceDeps, recent: RecentEntries): (()
       if (isEditOrDeletion) void record(change, () => detectConfigurationChange(registry, kind, change))
     }),
   )
-  const updates = DETECTORS.map(({ kind, isRelevant, detect }) =>
+  const detectors: readonly Detector[] = [...DETECTORS, createSessionDetector(registry)]
+  const updates = detectors.map(({ kind, isRelevant, detect }) =>
     watch(kind, (change) => {
       const { previous, entry } = change
       if (!previous || !entry || !isRelevant(previous, entry)) return

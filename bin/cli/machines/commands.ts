@@ -51,7 +51,7 @@ function addCordon(program: Command, io: Io): void {
 
 function addUncordon(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('uncordon').description('mark machines as schedulable and cancel any drain or removal'),
+    program.command('uncordon').description('mark machines as schedulable, and end any drain, removal or hold-back'),
   )
     .argument('<machine...>', 'machine names')
     .action((machines, options) =>

@@ -4,6 +4,7 @@ import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { drainTaint, isDraining, withoutDrain } from '../../../crds/machine/drain.ts'
 import { activeRequest } from '../../../crds/machine/drain-request.ts'
+import { REPAIRED_ANNOTATION } from '../../../crds/machine/isolation.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
@@ -12,7 +13,7 @@ import { drainOperation } from '../../../lib/diagnosis/drain.ts'
 import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
 import { requireSupportedServer } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
-import { readObject } from '../client/objects.ts'
+import { patchWithRetry, readObject } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -184,12 +185,26 @@ export async function cordon(session: Session, words: readonly string[]): Promis
   }
 }
 
-/** Also cancels a drain or a removal. Moved workloads do not return. */
+/** Also cancels a drain or a removal, and ends a hold-back. Moved workloads do not return. */
 export async function uncordon(session: Session, words: readonly string[]): Promise<void> {
   for (const name of words.map(machineNameOf)) {
-    const { isChanged } = await changeSpec(session, name, uncordonPatch)
+    const { machine, isChanged } = await changeSpec(session, name, uncordonPatch)
     await session.out.line(`machine/${name} ${isChanged ? 'uncordoned' : 'was not cordoned'}`)
+    await declareRepaired(session, machine)
   }
+}
+
+async function declareRepaired(session: Session, { metadata: { name }, status }: Readonly<Machine>): Promise<void> {
+  const isolation = status?.isolation
+  if (!isolation?.failures) return
+  const patch = { metadata: { annotations: { [REPAIRED_ANNOTATION]: isolation.failedAt } } }
+  await patchWithRetry(session, MACHINES, name, () => ({ patch }))
+  const isFailing = isolation.phase === 'Isolated' || isolation.phase === 'Lost'
+  session.out.note(
+    isFailing
+      ? `${name} returns to service as soon as its fault ends: ${isolation.message}`
+      : `the recent failures of ${name} no longer hold it back`,
+  )
 }
 
 function uncordonPatch(machine: Readonly<Machine>): object | undefined {

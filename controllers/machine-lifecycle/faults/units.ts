@@ -37,6 +37,6 @@ function isAwaitingRelease(unit: Readonly<Unit>, machine: string): boolean {
   return unit.status?.machineName === machine && unit.spec.machineName !== machine && !hasStateHere
 }
 
-function isExclusive({ spec, status }: Readonly<Unit>): boolean {
+export function isExclusive({ spec, status }: Readonly<Unit>): boolean {
   return spec.failover === 'exclusive' || status?.fencingToken !== undefined
 }

@@ -1,13 +1,18 @@
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { findDisconnection, isIsolated, NETWORK_UNAVAILABLE_TAINT } from '../../../crds/machine/network-isolation.ts'
+import {
+  findDisconnection,
+  isHeldBack,
+  isIsolated,
+  NETWORK_UNAVAILABLE_TAINT,
+} from '../../../crds/machine/network-isolation.ts'
 import { createRule, type RuleInput } from './rule.ts'
 import { toleratedSeconds } from './taints.ts'
 
 type Need = 'required' | 'preferred'
 
 /**
- * An isolated machine gets no new pods, except those that tolerate it. A machine that only reports a fault is the last
- * choice, so a probe that fails everywhere does not stop scheduling.
+ * An isolated machine gets no new pods, except those that tolerate it. A machine that is held back, or only reports a
+ * fault, is the last choice. Neither a pod with data there nor a probe that fails everywhere must stop scheduling.
  */
 export const podNetwork = createRule<Need>({
   name: 'podNetwork',
@@ -17,7 +22,7 @@ export const podNetwork = createRule<Need>({
   filter: (need) => {
     if (need !== 'required') return undefined
     return {
-      rejects: ({ machine }) => isIsolated(machine),
+      rejects: ({ machine }) => isCutOff(machine),
       explain: ({ name }) => ({
         reason: 'outside the pod network',
         fix: `repair the pod network of ${name}: flotilla why machine/${name}`,
@@ -26,7 +31,7 @@ export const podNetwork = createRule<Need>({
   },
   score: (need) => (need === undefined ? undefined : ({ machine }) => computePenalty(machine)),
   cacheHints: {
-    machineFields: computePenalty,
+    machineFields: (machine) => [computePenalty(machine), isCutOff(machine)],
   },
 })
 
@@ -34,6 +39,12 @@ export const podNetwork = createRule<Need>({
 function readNeed({ placement, spec }: RuleInput): Need | undefined {
   if (!placement.pod) return spec.ports?.length ? 'preferred' : undefined
   return toleratedSeconds(placement.tolerations, NETWORK_UNAVAILABLE_TAINT) > 0 ? 'preferred' : 'required'
+}
+
+/** Other rules reject a machine that is lost or has a failed disk. */
+function isCutOff(machine: Readonly<Machine>): boolean {
+  const { reason = 'PodNetwork' } = machine.status?.isolation ?? {}
+  return isIsolated(machine) && !isHeldBack(machine) && reason === 'PodNetwork'
 }
 
 function computePenalty(machine: Readonly<Machine>): number {

@@ -5,7 +5,7 @@ import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kuber
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { countCompleted, hasExitedByItself, listExits, recordExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import type { FindMachine } from '../../../lib/workloads/reachability.ts'
+import { type FindMachine, isPodCutOff } from '../../../lib/workloads/reachability.ts'
 import { awaitsReplacement, isAbandoned, isDisplaced, REPLACE_ANNOTATION } from '../../../lib/workloads/replacement.ts'
 import { finishedAt, isAvailableFor, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
@@ -34,7 +34,7 @@ export function plan(
   nowMs: number,
   findMachine?: FindMachine,
 ): Plan {
-  const { staying, outgoing, replaced } = classifyActive(set, pods.filter(isActive), nowMs)
+  const { staying, outgoing, replaced } = classifyActive(set, pods.filter(isActive), nowMs, findMachine)
   const active = [...staying, ...outgoing.filter((pod) => !isAbandoned(pod))]
   const { replicas = 1, template } = set.spec
   // A replica that has exited by itself keeps its place, and is the first to go in a scale-down.
@@ -78,9 +78,14 @@ interface ActivePods {
   readonly replaced: readonly Readonly<Pod>[]
 }
 
-function classifyActive(set: Readonly<PodSet>, active: readonly Readonly<Pod>[], nowMs: number): ActivePods {
+function classifyActive(
+  set: Readonly<PodSet>,
+  active: readonly Readonly<Pod>[],
+  nowMs: number,
+  findMachine?: FindMachine,
+): ActivePods {
   const { spec, status } = set
-  const leaving = findLeaving(set, active)
+  const leaving = findLeaving(set, active, findMachine)
   if (leaving.size === 0) return { staying: active, outgoing: [], replaced: [] }
   const staying = active.filter((pod) => !leaving.has(pod))
   const available = staying.filter((pod) => isAvailableFor(pod, spec, nowMs))
@@ -96,7 +101,11 @@ function classifyActive(set: Readonly<PodSet>, active: readonly Readonly<Pod>[],
 }
 
 /** A displaced pod that is available again stays if no replacement has a machine, which it may itself prevent. */
-function findLeaving({ spec }: Readonly<PodSet>, active: readonly Readonly<Pod>[]): ReadonlySet<Readonly<Pod>> {
+function findLeaving(
+  { spec }: Readonly<PodSet>,
+  active: readonly Readonly<Pod>[],
+  findMachine?: FindMachine,
+): ReadonlySet<Readonly<Pod>> {
   // A mark that every new pod inherits would create pods without end.
   const isInherited = spec.template?.metadata?.annotations?.[REPLACE_ANNOTATION] !== undefined
   const isDrained = (pod: Readonly<Pod>): boolean => !isInherited && awaitsReplacement(pod)
@@ -104,7 +113,8 @@ function findLeaving({ spec }: Readonly<PodSet>, active: readonly Readonly<Pod>[
   if (leaving.size === 0) return leaving
   const placed = active.filter((pod) => !leaving.has(pod) && pod.spec.nodeName)
   const vacancies = Math.max(0, (spec.replicas ?? 1) - placed.length)
-  const recovered = [...leaving].filter((pod) => !isDrained(pod) && isPodAvailable(pod))
+  const isCutOff = (pod: Readonly<Pod>): boolean => findMachine !== undefined && isPodCutOff(pod, findMachine)
+  const recovered = [...leaving].filter((pod) => !isDrained(pod) && isPodAvailable(pod) && !isCutOff(pod))
   for (const pod of recovered.slice(0, vacancies)) leaving.delete(pod)
   return leaving
 }

@@ -35,9 +35,9 @@ interface Check extends Operation {
   failure?: DiskFailureReason | undefined
 }
 
-const INTERVAL_MS = 10_000
+const INTERVAL_MS = 5_000
 /** Intervals are counted instead of time, so that a suspended or starved agent does not blame the disk. */
-const HUNG_INTERVALS = 4
+const HUNG_INTERVALS = 3
 
 const SYMPTOMS: Readonly<Record<DiskFailureReason, string>> = {
   ReadOnly: 'is read-only',
@@ -61,6 +61,8 @@ async function run(options: MonitorOptions, signal: AbortSignal): Promise<void> 
   const checks = new Map<string, Check>()
   const discovery: Operation = {}
   let reported: readonly NewCondition[] = []
+  let mounts: readonly Mount[] = []
+  let round = 0
   const report = (): void => {
     const conditions = buildConditions([...checks.values()], discovery)
     if (signal.aborted || isDeepStrictEqual(conditions, reported)) return
@@ -69,7 +71,7 @@ async function run(options: MonitorOptions, signal: AbortSignal): Promise<void> 
     for (const { message } of conditions) log.error(message)
     if (conditions.length === 0) log.info('the disks have recovered')
   }
-  const startChecks = (targets: readonly DiskTarget[], mounts: readonly Mount[]): void => {
+  const startChecks = (targets: readonly DiskTarget[]): void => {
     const started = targets.map((target) => {
       const check = checks.get(target.path) ?? { target, probe: createDiskProbe(target) }
       checks.set(target.path, check)
@@ -78,11 +80,11 @@ async function run(options: MonitorOptions, signal: AbortSignal): Promise<void> 
     void Promise.all(started).then(report)
   }
   const discover = async (): Promise<void> => {
-    const mounts = await listMounts()
+    mounts = await listMounts()
     const required = listRequiredTargets(options)
-    startChecks(required, mounts)
+    startChecks(required)
     const volumes = await listVolumeTargets(options, mounts)
-    startChecks(volumes, mounts)
+    startChecks(volumes)
     const paths = new Set([...required, ...volumes].map(({ path }) => path))
     for (const path of checks.keys()) if (!paths.has(path)) checks.delete(path)
   }
@@ -92,7 +94,9 @@ async function run(options: MonitorOptions, signal: AbortSignal): Promise<void> 
     for (const operation of [discovery, ...checks.values()])
       if (operation.stalledIntervals !== undefined) operation.stalledIntervals++
     report()
-    runUnlessInFlight(discovery, discover).catch((err: unknown) => log.debug({ err }, 'cannot list the disks'))
+    // Every other round checks only the data directory, which costs a few system calls.
+    if (round++ % 2 === 1) startChecks(listRequiredTargets(options).slice(0, 1))
+    else runUnlessInFlight(discovery, discover).catch((err: unknown) => log.debug({ err }, 'cannot list the disks'))
   } while (await sleep(systemClock, intervalMs, signal))
 }
 

@@ -30,6 +30,7 @@ export async function ensureSampleFile(dataDir: string): Promise<void> {
   })
 }
 
+/** The data directory comes first. */
 export function listRequiredTargets({ dataDir, hasSystemUnits, dockerDirectories }: DiskUsers): DiskTarget[] {
   const { data, images } = dockerDirectories()
   const hostPaths = new Set([...(hasSystemUnits ? ['/var/lib'] : []), data, images])

@@ -6,13 +6,13 @@ import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { NETWORK_READY, PEERS_UNREACHABLE } from '../../../crds/machine/network-isolation.ts'
+import { LARGE_PACKETS_DROPPED, NETWORK_READY, PEERS_UNREACHABLE } from '../../../crds/machine/network-isolation.ts'
 import { SERVICE_RANGE_OVERLAP } from '../../../crds/subnet/service-range.ts'
 import type { ApiReader } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import type { Answer } from './exchange.ts'
-import { FAILURE_THRESHOLD, LARGE_PACKETS_DROPPED, type PeerRecord } from './verdict.ts'
+import { FAILURE_THRESHOLD, MISSES_BEFORE_LOOKUP, type PeerRecord } from './verdict.ts'
 
 export interface Peer {
   readonly name: string
@@ -35,16 +35,18 @@ export interface ProbeTarget {
 }
 
 interface TrackedPeer extends PeerRecord {
-  /** Consecutive probes without any answer, whether or not its agent runs. */
-  readonly misses: number
+  /** The wait for a peer's first answer is not an outage. */
+  readonly hasAnswered?: boolean
+  /** When its last outage ended. */
+  readonly recoveredAtMs?: number | undefined
   readonly renewTime?: string | undefined
   readonly renewedAtMs?: number
 }
 
 /** The cost of probing does not grow with the fleet. */
 const SAMPLE_SIZE = 3
-/** One lost packet is tolerated for a machine that has answered before. */
-const MISSES_BEFORE_LOOKUP = 2
+/** An outage is too short to fail the check, but too long for random loss. Two within the window are flapping. */
+const OUTAGE = { misses: 3, windowMs: 60_000 }
 const ANSWERING_REASONS = ['InNetwork', SERVICE_RANGE_OVERLAP, PEERS_UNREACHABLE, LARGE_PACKETS_DROPPED]
 
 export function createPeers(client: ApiReader) {
@@ -102,13 +104,19 @@ async function update(
   signal: AbortSignal,
 ): Promise<TrackedPeer> {
   const largeMisses = answersLargePackets && !answers.has(`large ${address}`) ? before.largeMisses + 1 : 0
-  if (answers.has(`callback ${address}`)) return { ...unknown(name), isReached: true, largeMisses }
+  const nowMs = systemClock.monotonicMs()
+  if (answers.has(`callback ${address}`)) {
+    const recoveredAtMs = before.misses >= OUTAGE.misses && before.hasAnswered ? nowMs : before.recoveredAtMs
+    return { ...unknown(name), isReached: true, hasAnswered: true, largeMisses, recoveredAtMs }
+  }
   if (answers.has(`reply ${address}`)) return { ...unknown(name), oneWayProbes: before.oneWayProbes + 1 }
   const misses = before.misses + 1
   if (misses < MISSES_BEFORE_LOOKUP) return { ...before, misses }
+  const hadRecentOutage = before.recoveredAtMs !== undefined && nowMs - before.recoveredAtMs < OUTAGE.windowMs
   const silent = {
     ...before,
     misses,
+    isFlapping: hadRecentOutage && misses >= OUTAGE.misses,
     isReached: before.isReached && misses < FAILURE_THRESHOLD,
     oneWayProbes: 0,
     largeMisses: 0,
@@ -125,7 +133,7 @@ async function checkAgent(client: ApiReader, peer: TrackedPeer, signal: AbortSig
   const excused = { ...peer, renewTime, unansweredProbes: 0, renewals: 0 }
   if (peer.renewTime === undefined) return excused
   if (renewTime !== peer.renewTime) {
-    if (!answersProbes(await client.get(Machine, peer.name, { signal }))) return excused
+    if (!answersProbes(await client.get(Machine, peer.name, { signal }))) return { ...excused, isFlapping: false }
     return {
       ...peer,
       renewTime,

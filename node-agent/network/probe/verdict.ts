@@ -1,6 +1,7 @@
 /** Derives the NetworkReady condition from the results of consecutive probes. Pure. */
 
-import { PEERS_UNREACHABLE } from '../../../crds/machine/network-isolation.ts'
+import type { PeerLink } from '../../../crds/machine/isolation.ts'
+import { LARGE_PACKETS_DROPPED, PEERS_UNREACHABLE } from '../../../crds/machine/network-isolation.ts'
 import { BRIDGE } from '../names.ts'
 
 export interface NetworkState {
@@ -12,17 +13,24 @@ export interface NetworkState {
   readonly isAwaitingPeers?: true
   /** The applied Service range, unless it is the default, which is all that older servers know. */
   readonly serviceCIDR?: string
+  /** Absent while all probed links work. */
+  readonly peerLinks?: readonly PeerLink[]
 }
 
 /** A check fails after this many consecutive probes without an answer. */
 export const FAILURE_THRESHOLD = 6
-export const LARGE_PACKETS_DROPPED = 'LargePacketsDropped'
+/** One lost packet is tolerated for a machine that has answered before. */
+export const MISSES_BEFORE_LOOKUP = 2
 
 /** The probe results for one peer. Each field counts consecutive probes. */
 export interface PeerRecord {
   readonly name: string
   /** Its last answer included the callback, and it has not reached the threshold of misses since. */
   readonly isReached: boolean
+  /** Probes without any answer, whether or not its agent runs. */
+  readonly misses: number
+  /** It is silent again, soon after an earlier outage. */
+  readonly isFlapping?: boolean
   /** Probes with a reply but no callback. */
   readonly oneWayProbes: number
   /** Probes without any answer since its agent was first seen to renew its Lease. */
@@ -50,6 +58,23 @@ export interface Results {
 
 /** Undefined while a local check has neither succeeded nor reached the threshold: the previous verdict stands. */
 export function evaluateProbeResults(results: Results): NetworkState | undefined {
+  const verdict = judge(results)
+  const peerLinks = results.peers.flatMap((peer): PeerLink[] => {
+    const state = readLinkState(peer)
+    return state ? [{ machineName: peer.name, state }] : []
+  })
+  return verdict && peerLinks.some(({ state }) => state !== 'Working') ? { ...verdict, peerLinks } : verdict
+}
+
+/** Undefined while the link is in doubt, or the peer is down. */
+function readLinkState(peer: PeerRecord): PeerLink['state'] | undefined {
+  if (isBlocked(peer)) return 'Silent'
+  if (peer.isFlapping) return 'Flapping'
+  if (peer.largeMisses >= FAILURE_THRESHOLD) return LARGE_PACKETS_DROPPED
+  return peer.isReached && Math.max(peer.misses, peer.largeMisses) < MISSES_BEFORE_LOOKUP ? 'Working' : undefined
+}
+
+function judge(results: Results): NetworkState | undefined {
   const { range, transport, dnsMisses, serviceMisses, peers } = results
   if (dnsMisses >= FAILURE_THRESHOLD) return failed('DNSUnreachable', dnsMessage(results))
   if (serviceMisses >= FAILURE_THRESHOLD)
@@ -71,7 +96,7 @@ export function evaluateProbeResults(results: Results): NetworkState | undefined
 
 /** Two renewals show that its agent ran throughout, and did not merely stop after the first. */
 function isBlocked({ unansweredProbes, renewals }: PeerRecord): boolean {
-  return unansweredProbes >= FAILURE_THRESHOLD && renewals >= 2
+  return unansweredProbes >= FAILURE_THRESHOLD - MISSES_BEFORE_LOOKUP && renewals >= 2
 }
 
 function mtuMessage(mtu: number, peers: readonly string[]): string {

@@ -49,7 +49,7 @@ function listSockets({ pid }: NetworkNamespace, remote: string): Promise<string>
   return runOrThrow('nsenter', ['-t', String(pid), '-n', 'ss', '-Htnip', 'state', 'established', 'dst', remote])
 }
 
-async function setState(machineState: 'Lost' | null): Promise<void> {
+async function setState(machineState: 'Lost' | 'Isolated' | null): Promise<void> {
   await fleet.admin.patch(Subnet, 'm2', { type: 'merge', subresource: 'status', body: { status: { machineState } } })
 }
 
@@ -117,6 +117,35 @@ test('a partition ends the connections of workloads on both sides, and no others
   await setState(null)
   await waitForCut(partitioned)
   assert.match(await listSockets(m1, m2.address), `pid=${unrelated.pid},`)
+})
+
+async function setBackends(...backends: readonly NetworkNamespace[]): Promise<void> {
+  const body = { endpoints: backends.map(({ address }) => ({ addresses: [address] })) }
+  await fleet.admin.patch(EndpointSlice, 'db', { namespace: 'default', type: 'merge', body })
+}
+
+test('a reachable backend on an isolated machine loses its connections once the Service leads elsewhere', async () => {
+  const [m1, m2] = fleet.machines
+  const [successor, neighbor] = await Promise.all([fleet.addContainer(m1, 3, PORT), fleet.addContainer(m2, 3, PORT)])
+  const waiting = await Promise.all([
+    wait(near, CLUSTER_IP),
+    wait(near, m1.address, NODE_PORT),
+    wait(neighbor, CLUSTER_IP),
+  ])
+  const direct = await wait(near, far.address)
+  await setState('Isolated')
+  await setBackends()
+  await waitForService('refused')
+  await setBackends(far)
+  await waitForService(far.address)
+  assert.match(await listSockets(near, CLUSTER_IP), `pid=${waiting[0].pid},`)
+
+  await setBackends(successor)
+  await Promise.all(waiting.map(waitForCut))
+  assert.match(await listSockets(near, far.address), `pid=${direct.pid},`)
+  await setState(null)
+  await setBackends(far)
+  await waitForService(far.address)
 })
 
 test('a host that drops the probe stays usable, and a restarted agent removes its refusals', async () => {

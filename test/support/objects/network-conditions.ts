@@ -1,5 +1,6 @@
 /** Machines with the conditions that describe their membership in the pod network. */
 import type { Condition } from '../../../crds/kind/metadata.ts'
+import type { Isolation } from '../../../crds/machine/isolation.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { NETWORK_READY, NETWORK_UNAVAILABLE, PEERS_REACHABLE } from '../../../crds/machine/network-isolation.ts'
 import { setCondition } from '../../../lib/controller/conditions.ts'
@@ -17,4 +18,18 @@ export function reporting(machine: Machine, reason: string): Machine {
 
 export function isolated(machine: Machine): Machine {
   return withCondition(machine, NETWORK_UNAVAILABLE, 'True', 'Isolated')
+}
+
+/** By default, the machine was isolated for its pod network, once and long ago. */
+export function withIsolation(machine: Machine, fields: Partial<Isolation> = {}): Machine {
+  const failedAt = new Date(0).toISOString()
+  const isolation: Isolation = {
+    phase: 'Isolated',
+    reason: 'PodNetwork',
+    message: '',
+    failures: 1,
+    failedAt,
+    ...fields,
+  }
+  return { ...machine, status: { ...machine.status, isolation } }
 }

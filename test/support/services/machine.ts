@@ -29,7 +29,8 @@ process.once('SIGTERM', () => stopping.abort())
 const services = servicesRunnable({ ...shared, network, hasDnsService: false })
 // These machines have no cgroups, so a Unit is a process with the argument `as-unit`.
 const isWorkload = (pid: string): boolean => readTextOrEmpty(`/proc/${pid}/cmdline`).includes('as-unit')
-const lostMachines = lostMachinesRunnable({ ...shared, network, isWorkload, onUnreachable: services.setUnreachable })
+const { setUnreachable: onUnreachable, readRules } = services
+const lostMachines = lostMachinesRunnable({ ...shared, network, isWorkload, onUnreachable, readRules })
 const policies = createPolicies({ ...shared, network })
 // The request is the value of a pod's label `app`; the answer is whether its containers may start.
 const admission = createServer({ allowHalfOpen: true }, async (socket) => {

@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { canForward, plan } from '../../../../controllers/load-balancer/plan.ts'
+import { plan } from '../../../../controllers/load-balancer/plan.ts'
 import type { Service } from '../../../../crds/kubernetes/index.ts'
 import { PORT_CLAIMS } from '../../../../crds/kubernetes/port-claims.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { isolated } from '../../../support/objects/network-conditions.ts'
+import { isolated, withIsolation } from '../../../support/objects/network-conditions.ts'
 import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('load balancer ingress')
@@ -95,21 +95,8 @@ test('an isolated machine is left out, unless the traffic policy is Local', () =
   assert.is(plan([service({ externalTrafficPolicy: 'Local' })], machines)[0]?.ingress.length, 2)
 })
 
-function withDiskFailure(reason: string, status = 'True'): Machine {
-  const conditions = [...(HOST.status?.conditions ?? []), { type: 'DiskFailure', status, reason }]
-  return { ...HOST, status: { ...HOST.status, conditions } } as Machine
-}
-
-test('a machine can forward unless it is isolated or its disk returns errors', () => {
-  assert.ok(canForward(HOST))
-  for (const reason of ['ReadOnly', 'Hung', 'DockerDisk']) assert.ok(canForward(withDiskFailure(reason)), reason)
-  assert.ok(canForward(withDiskFailure('IOError', 'False')))
-  assert.not(canForward(withDiskFailure('IOError')))
-  assert.not(canForward(isolated(HOST)))
-})
-
-test('a machine with I/O errors is left out, unless there is no other', () => {
-  const failed = withDiskFailure('IOError')
+test('a machine with a failed disk is left out, unless there is no other', () => {
+  const failed = withIsolation(HOST, { reason: 'DiskFailure' })
   assert.equal(plan([WEB], [failed, at({ InternalIP: '192.0.2.2' })])[0]?.ingress, [{ ip: '192.0.2.2' }])
   assert.equal(plan([WEB], [failed])[0]?.ingress, [{ ip: '192.0.2.1' }])
 })

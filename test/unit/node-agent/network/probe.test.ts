@@ -56,7 +56,11 @@ test('a running peer that stays unresponsive is a network fault, even if it repo
 
 test('a machine that reaches one of two peers is ready, and reports the unreachable one', async () => {
   const verdict = await verdictFor({ m2: { answers: ['reply', 'callback'] }, m3: {} })
-  assert.equal(verdict, { isReady: true, message: `${READY.message}; no reply from the pod network of m3` })
+  const peerLinks = [
+    { machineName: 'm2', state: 'Working' },
+    { machineName: 'm3', state: 'Silent' },
+  ]
+  assert.equal(verdict, { isReady: true, message: `${READY.message}; no reply from the pod network of m3`, peerLinks })
 })
 
 test('dead peers in the sample are replaced by others', async () => {
@@ -67,6 +71,25 @@ test('dead peers in the sample are replaced by others', async () => {
 test('a machine whose whole sample is cut off finds a peer that answers', async () => {
   const verdict = await verdictFor({ m2: {}, m3: {}, m4: {}, m5: {}, m6: { answers: ['reply', 'callback'] } })
   assert.is(verdict?.isReady, true)
+})
+
+/** The reported state of m3 after it has answered (+) or missed (-) each probe, while m2 answers all. */
+async function linkStateAfter(pattern: string): Promise<string | undefined> {
+  const peers = createPeers({ get: () => Promise.reject(new Error('no server')) } as unknown as ApiReader)
+  const sample = ['m2', 'm3'].map((name) => ({ name, address: name }))
+  let state: string | undefined
+  for (const result of pattern) {
+    const answers = new Set(result === '+' ? ['callback m2', 'callback m3'] : ['callback m2'])
+    const records = await peers.record(sample, answers, new AbortController().signal)
+    state = evaluateProbeResults({ ...LOCAL, peers: records })?.peerLinks?.at(-1)?.state
+  }
+  return state
+}
+
+test('a second outage is flapping while it lasts, unlike random loss or a slow start', async () => {
+  assert.is(await linkStateAfter('+---++---'), 'Flapping')
+  for (const pattern of ['+---', '+---++---+', '+--+--+-+--+--', '----+---'])
+    assert.is(await linkStateAfter(pattern), undefined, pattern)
 })
 
 test('a few lost probe packets do not change the result', () => {

@@ -1,0 +1,113 @@
+/** Decides which stateless workloads leave a machine that is Ready, but isolated for a fault. Pure. */
+import { hasDurableState } from '../../../crds/backup/state-directories.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { findDrainGroups } from '../../../crds/machine/drain.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { describeIsolation, isIsolated, NETWORK_UNAVAILABLE_TAINT } from '../../../crds/machine/network-isolation.ts'
+import { heldBy } from '../../../crds/machine/volume-directories.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { isActive } from '../../../lib/workloads/pod-state.ts'
+import { isDisplaced, isReplica } from '../../../lib/workloads/replacement.ts'
+import { type Group, simulateMove } from '../../rebalance/move.ts'
+import { type Tolerations, toleratedSeconds } from '../../scheduler/rules/taints.ts'
+import type { SimulatedFleet } from '../../simulated-fleet.ts'
+import type { LifecycleActions } from '../faults/index.ts'
+import { FAULT_GRACE_MS } from '../faults/pods.ts'
+import { isExclusive } from '../faults/units.ts'
+import { writesData } from '../overlap.ts'
+import type { Action } from '../plan.ts'
+import { type PodAction, UNREACHABLE } from '../pods.ts'
+
+export interface Occupants {
+  readonly machine: Readonly<Machine>
+  readonly pods: readonly Readonly<Pod>[]
+  readonly units: readonly Readonly<Unit>[]
+  readonly mayRunTwice: (pod: Readonly<Pod>) => boolean
+  readonly nowMs: number
+}
+
+/** The workloads that must stop before they can start elsewhere. */
+export interface Candidates {
+  readonly pods: readonly Readonly<Pod>[]
+  readonly unitGroups: readonly (readonly Readonly<Unit>[])[]
+}
+
+const EVENT_REASON = 'MachineIsolated'
+const TIMESTAMP_PRECISION_MS = 1_000
+
+/** A held-back machine keeps its workloads, because a replacement could be scheduled there again. */
+export function isEvacuated(machine: Readonly<Machine>): boolean {
+  const isolation = machine.status?.isolation
+  return isMachineReady(machine) && isolation?.phase === 'Isolated' && isolation.reason !== 'MachineLost'
+}
+
+/** A displaced pod runs until its replacement is available, so that a wrong verdict stops nothing. */
+export function planDisplacements(occupants: Occupants): PodAction[] {
+  const reason = describeCause(occupants.machine)
+  return occupants.pods
+    .filter((pod) => isDueToLeave(pod, occupants) && !isDisplaced(pod) && occupants.mayRunTwice(pod))
+    .map((pod) => ({ do: 'displace', pod, reason, eventReason: EVENT_REASON }))
+}
+
+/** With a failed disk, the agent may be unable to confirm a stop, on which an exclusive workload would then wait. */
+export function listCandidates(occupants: Occupants): Candidates {
+  const { machine, pods, units, mayRunTwice, nowMs } = occupants
+  if (nowMs - readFailedAtMs(machine) < FAULT_GRACE_MS) return { pods: [], unitGroups: [] }
+  const confirmsStops = isNetworkFault(machine)
+  const isMovable = (unit: Readonly<Unit>): boolean =>
+    !hasDurableState(unit) && !heldBy(unit) && (confirmsStops || !isExclusive(unit))
+  const unitGroups = findDrainGroups(machine.metadata.name, units)
+    .filter(({ blockedReason }) => blockedReason === undefined)
+    .map((group) => group.units)
+    .filter((group) => group.every(isMovable) && group.some(({ spec }) => spec.ports?.length))
+  const stateless = pods.filter((pod) => isReplica(pod) && !writesData(pod) && isDueToLeave(pod, occupants))
+  return { pods: confirmsStops ? stateless.filter((pod) => !mayRunTwice(pod)) : [], unitGroups }
+}
+
+/** Stops only the candidates that the scheduler would place on a machine in service. Changes `fleet`. */
+export function planMoves(machine: Readonly<Machine>, candidates: Candidates, fleet: SimulatedFleet): LifecycleActions {
+  const { name } = machine.metadata
+  const reserve = (group: Group): boolean => {
+    const source = fleet.cache.cluster.getHost(name)
+    const move = source && group.length > 0 ? simulateMove(fleet.cache.cluster, group, source) : undefined
+    if (move === undefined || isIsolated(fleet.cache.cluster.getHost(move.to)?.machine)) return false
+    for (const workload of group) fleet.bind(workload, move.to)
+    return true
+  }
+  const local = fleet.on(name)
+  const pods = candidates.pods.filter((pod) =>
+    reserve(local.filter((each) => each.pod?.metadata.uid === pod.metadata.uid)),
+  )
+  const unitGroups = candidates.unitGroups.filter((group) =>
+    reserve(fleet.named(group.map(({ metadata }) => metadata.name))),
+  )
+  const cause = { reason: describeCause(machine), eventReason: EVENT_REASON }
+  const keepsHolder = isNetworkFault(machine)
+  return {
+    actions: unitGroups.flat().map((unit): Action => ({ do: 'release', unit, machine: name, keepsHolder, ...cause })),
+    ofPods: pods.map((pod): PodAction => ({ do: 'replace', pod, ...cause })),
+  }
+}
+
+function isDueToLeave(pod: Readonly<Pod>, { machine, nowMs }: Occupants): boolean {
+  const failedAtMs = readFailedAtMs(machine)
+  // The scheduler avoids the machine, so the template of a later pod names it, and a replacement would return there.
+  const isPinned = Date.parse(pod.metadata.creationTimestamp ?? '') > failedAtMs - TIMESTAMP_PRECISION_MS
+  if (isPinned || !isActive(pod)) return false
+  const tolerations = pod.spec.tolerations as Tolerations
+  if (isNetworkFault(machine) && toleratedSeconds(tolerations, NETWORK_UNAVAILABLE_TAINT) > 0) return false
+  return nowMs - failedAtMs >= toleratedSeconds(tolerations, UNREACHABLE) * 1_000
+}
+
+function readFailedAtMs({ status }: Readonly<Machine>): number {
+  return Date.parse(status?.isolation?.failedAt ?? '')
+}
+
+function isNetworkFault({ status }: Readonly<Machine>): boolean {
+  return status?.isolation?.reason === 'PodNetwork'
+}
+
+function describeCause(machine: Readonly<Machine>): string {
+  return `machine ${machine.metadata.name} is ${describeIsolation(machine)}`
+}
