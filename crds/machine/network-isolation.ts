@@ -50,14 +50,18 @@ export function isIsolated(machine: MachineStatus | undefined): boolean {
   )
 }
 
-/** The machine is isolated, although it has no fault at present. */
-export function isHeldBack(machine: MachineStatus | undefined): boolean {
+/** The machine is isolated for a fault of its pod network that still lasts. */
+export function isOutsidePodNetwork(machine: MachineStatus | undefined): boolean {
+  const reason = machine?.status?.isolation?.reason ?? 'PodNetwork'
+  return isIsolated(machine) && !isHeldBack(machine) && reason === 'PodNetwork'
+}
+
+function isHeldBack(machine: MachineStatus | undefined): boolean {
   return machine?.status?.isolation?.phase === 'HeldBack'
 }
 
 /** Completes "it is" for an isolated machine, and for a workload on it. */
 export function describeIsolation(machine: MachineStatus | undefined): string {
   if (isHeldBack(machine)) return 'held back after a failure'
-  const reason = machine?.status?.isolation?.reason ?? 'PodNetwork'
-  return reason === 'PodNetwork' ? 'outside the pod network' : 'out of service'
+  return isOutsidePodNetwork(machine) ? 'outside the pod network' : 'out of service'
 }

@@ -6,7 +6,7 @@ import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { forwardsAllPorts } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { isIsolated } from '../../../crds/machine/network-isolation.ts'
+import { isOutsidePodNetwork } from '../../../crds/machine/network-isolation.ts'
 import { suggestSpelling } from '../../../crds/unit/ignored-settings.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { READY } from '../../../crds/unit/unit-conditions.ts'
@@ -309,7 +309,7 @@ function findMissingPort(
 }
 
 function findIsolation({ machines }: ServiceSnapshot, { machine = '' }: Member): MemberProblem | undefined {
-  if (!isIsolated(machines.find(({ metadata }) => metadata.name === machine))) return undefined
+  if (!isOutsidePodNetwork(machines.find(({ metadata }) => metadata.name === machine))) return undefined
   return { description: `is on ${machine}, which is outside the pod network`, next: whyMachine(machine) }
 }
 

@@ -6,7 +6,7 @@ import { DataCopy, Machine, Pod, Subnet, Unit, UpdatePolicy } from '../../../crd
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { DRAINED } from '../../../crds/machine/drain.ts'
-import { isOutOfService } from '../../../crds/machine/isolation.ts'
+import { describeHoldBack, isOutOfService } from '../../../crds/machine/isolation.ts'
 import { DISK_CONDITIONS, findDiskFailure, findPodFault } from '../../../crds/machine/machine-faults.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import { CERTIFICATE_EXPIRED } from '../../../crds/machine/machine-removal.ts'
@@ -113,7 +113,7 @@ function checkIsolation(machine: Readonly<Machine>): HealthResult {
   const { phase, reason, message, failures, failedAt } = isolation
   const details = { machine: name, since: failedAt, inputs: [] }
   if (phase === 'HeldBack' && failures > 1)
-    return failed(machine, 'MachineFlapping', `it keeps failing; the last time, ${message}`, details)
+    return failed(machine, 'MachineFlapping', `it ${describeHoldBack(isolation)}; the last time, ${message}`, details)
   // Only its peers may have noticed the fault.
   const isUnreported = findCondition(machine.status?.conditions, NETWORK_READY)?.status !== 'False'
   if (phase === 'Isolated' && reason === 'PodNetwork' && isUnreported)

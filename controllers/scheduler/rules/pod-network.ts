@@ -1,8 +1,8 @@
 import type { Machine } from '../../../crds/machine/machine.ts'
 import {
   findDisconnection,
-  isHeldBack,
   isIsolated,
+  isOutsidePodNetwork,
   NETWORK_UNAVAILABLE_TAINT,
 } from '../../../crds/machine/network-isolation.ts'
 import { createRule, type RuleInput } from './rule.ts'
@@ -22,7 +22,7 @@ export const podNetwork = createRule<Need>({
   filter: (need) => {
     if (need !== 'required') return undefined
     return {
-      rejects: ({ machine }) => isCutOff(machine),
+      rejects: ({ machine }) => isOutsidePodNetwork(machine),
       explain: ({ name }) => ({
         reason: 'outside the pod network',
         fix: `repair the pod network of ${name}: flotilla why machine/${name}`,
@@ -31,7 +31,7 @@ export const podNetwork = createRule<Need>({
   },
   score: (need) => (need === undefined ? undefined : ({ machine }) => computePenalty(machine)),
   cacheHints: {
-    machineFields: (machine) => [computePenalty(machine), isCutOff(machine)],
+    machineFields: (machine) => [computePenalty(machine), isOutsidePodNetwork(machine)],
   },
 })
 
@@ -39,12 +39,6 @@ export const podNetwork = createRule<Need>({
 function readNeed({ placement, spec }: RuleInput): Need | undefined {
   if (!placement.pod) return spec.ports?.length ? 'preferred' : undefined
   return toleratedSeconds(placement.tolerations, NETWORK_UNAVAILABLE_TAINT) > 0 ? 'preferred' : 'required'
-}
-
-/** Other rules reject a machine that is lost or has a failed disk. */
-function isCutOff(machine: Readonly<Machine>): boolean {
-  const { reason = 'PodNetwork' } = machine.status?.isolation ?? {}
-  return isIsolated(machine) && !isHeldBack(machine) && reason === 'PodNetwork'
 }
 
 function computePenalty(machine: Readonly<Machine>): number {

@@ -1,12 +1,13 @@
 // deadline: 900 s
-/** A host with a failed disk or a dead Docker is reported, gets no new pods, and loses those that do not run. */
+/** A host with a failed disk or a dead Docker is reported, gets no new pods, and loses its stateless ones. */
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { type DiskFailureReason, findDiskFailure } from '../../../crds/machine/machine-faults.ts'
+import { isIsolated } from '../../../crds/machine/network-isolation.ts'
 import { isPodAvailable, machineOfPod } from '../../../lib/workloads/pod-state.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { until } from '../../support/until.ts'
+import { until, untilMatches } from '../../support/until.ts'
 import { IMAGE, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
 await preparePowerFleet()
@@ -57,10 +58,28 @@ async function powerCycle(): Promise<void> {
   await fleet.waitUntilBack(['host3'])
 }
 
-test('a hung disk is reported until it responds', async () => {
-  await fleet.disk('host3').hang()
-  await waitForDisk('Hung').finally(() => fleet.disk('host3').thaw())
+/** Without this, the hold-back after one test's fault would keep the next test's pods off the machine. */
+async function declareRepaired(): Promise<void> {
   await waitForDisk(undefined)
+  await fleet.flotilla('uncordon host3')
+  await until(async () => !isIsolated(await fleet.admin.get(Machine, 'host3')), { what: 'host3 is in service' })
+}
+
+test('a machine with a hung disk loses its stateless pod, and the timeline says why', async () => {
+  await fleet.apply(deployment('site'))
+  await waitForPods('site', /^host3$/)
+  await fleet.disk('host3').hang()
+  try {
+    await waitForDisk('Hung')
+    await waitForPods('site', /^host[12]$/)
+  } finally {
+    await fleet.disk('host3').thaw()
+  }
+  await declareRepaired()
+  const readTimeline = async (): Promise<string> => (await fleet.shell('flotilla status --since 1h')).output
+  await untilMatches(readTimeline, /was taken out of service[\s\S]{0,200}has a failed disk \(Hung\)/, {
+    timeoutMs: 60_000,
+  })
 })
 
 /** Points the Service at the pods of `app`, and waits until host3 forwards its node port to them. */
@@ -84,10 +103,10 @@ test('a disk with I/O errors is reported, and the node ports of its machine foll
   } finally {
     await powerCycle()
   }
-  await waitForDisk(undefined)
+  await declareRepaired()
 })
 
-test('a machine with a read-only disk keeps its running pod, gets no new one, and can be drained', async () => {
+test('a machine with a read-only disk loses its pod, gets no new one, and can be drained', async () => {
   await fleet.apply(deployment('web'))
   await waitForPods('web', /^host3$/)
   await fleet.flush()
@@ -96,12 +115,11 @@ test('a machine with a read-only disk keeps its running pod, gets no new one, an
     await waitForDisk('ReadOnly')
     assert.match((await fleet.shell('flotilla status')).output, 'DiskFailure')
     await fleet.kubectl('scale deployment web --replicas 2')
-    await waitForPods('web', /^host[12],host3$/)
-    await fleet.flotilla('drain host3')
     await waitForPods('web', /^host[12],host[12]$/)
+    await fleet.flotilla('drain host3')
   } finally {
     await powerCycle()
-    await fleet.flotilla('uncordon host3')
+    await declareRepaired()
   }
 })
 
