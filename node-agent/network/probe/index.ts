@@ -85,10 +85,11 @@ function createProber(options: ProbeOptions) {
       ]),
     ]
     if (counts.some((count) => count % FAILURE_THRESHOLD === 1)) options.onMiss()
+    const silences = records.map(({ misses }) => misses)
     const isAwaitingPeers = peers.isAwaitingFirstResult()
     return {
       verdict: evaluateProbeResults({ ...target, dnsMisses, serviceMisses, isDnsUp, isAwaitingPeers, peers: records }),
-      isSuspicious: counts.some((count) => count > 0 && count < FAILURE_THRESHOLD),
+      isSuspicious: [...counts, ...silences].some((count) => count > 0 && count < FAILURE_THRESHOLD),
     }
   }
   const check = async (target: ProbeTarget, signal: AbortSignal) => {
