@@ -29,7 +29,7 @@ import { Machine } from '../crds/machine/machine.ts'
 import { VolumeTransfer } from '../crds/machine/volume-transfer.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import { createBackoff } from '../lib/async/backoff.ts'
-import { isApiError } from '../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../lib/client/api-error.ts'
 import type { ApiClient } from '../lib/client/client.ts'
 import { createInformer, type Informer } from '../lib/client/informer.ts'
 import type { KnownServers } from '../lib/client/known-servers.ts'
@@ -143,6 +143,11 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     name: CONTROLLERS_LEASE,
     namespace: EVENT_NAMESPACE,
     cached: () => leaderLease.list()[0],
+    testRead: async (call) => {
+      const [machine] = machines.list()
+      const hasStandbys = servers !== undefined && servers.list.inOrder().length > 1
+      if (hasStandbys && machine) await client.get(Machine, machine.metadata.name, call).catch(ignoreApiError(404))
+    },
     timing: leaderTiming(options.leaseDurationMs),
     lead: () => {
       // The watches may be connected to the previous leader's dead host, which TCP keepalive takes 15 s to detect.

@@ -16,6 +16,7 @@ import { versionOf } from '../client/informer.ts'
 import { type Clock, sleep, systemClock } from '../time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from '../time/timeouts.ts'
 import { createLeaderGate, type LeaderGate } from './leader-gate.ts'
+import { createReadMonitor, type ReadMonitor, type TestRead } from './leader-reads.ts'
 import type { Runnable } from './runnable.ts'
 
 export interface LeaderTiming {
@@ -51,6 +52,8 @@ export interface LeaderOptions {
   readonly identity: string
   /** The lease from an informer. While it shows timely renewals, a candidate sends no requests. */
   readonly cached?: () => Lease | undefined
+  /** While it keeps failing, the leader lets its lease expire, so that another candidate can take over. */
+  readonly testRead?: TestRead
   /** Creates the controllers; called once for each term. */
   readonly lead: () => Runnable
   readonly log: Logger
@@ -79,7 +82,8 @@ export function createElection(options: LeaderOptions): Election {
     log.info({ identity: options.identity }, 'became leader')
     gate.openUntil(lease.renewedAtMs() + timing.renewDeadlineMs)
     try {
-      await leadUntilLost(lead(), { lease, gate, timing, clock, signal, log })
+      const reads = createReadMonitor(options.testRead, timing, clock)
+      await leadUntilLost(lead(), { lease, gate, reads, timing, clock, signal, log })
     } catch (error) {
       log.error({ err: error }, 'the controllers failed')
     } finally {
@@ -104,6 +108,7 @@ export function createElection(options: LeaderOptions): Election {
 interface Term {
   readonly lease: LeaderLease
   readonly gate: LeaderGate
+  readonly reads: ReadMonitor
   readonly timing: LeaderTiming
   readonly clock: Clock
   readonly signal: AbortSignal
@@ -118,6 +123,7 @@ async function leadUntilLost(controllers: Runnable, term: Term): Promise<void> {
   signal.addEventListener('abort', stop, { once: true })
   if (signal.aborted) stop()
   const running = controllers.start(stopping.signal).finally(stop)
+  const reading = term.reads.run(stopping.signal)
   const renewing = renewUntilLost({ ...term, signal: stopping.signal }).finally(() => {
     // A group stops its members one by one; after a takeover, none of them may write meanwhile.
     if (!stopping.signal.aborted) gate.close()
@@ -128,11 +134,12 @@ async function leadUntilLost(controllers: Runnable, term: Term): Promise<void> {
   } finally {
     signal.removeEventListener('abort', stop)
     // A failed group rejects first; the renewals must have stopped too before the lease is released.
-    await Promise.allSettled([running, renewing])
+    await Promise.allSettled([running, renewing, reading])
   }
 }
 
-async function renewUntilLost({ lease, gate, timing, clock, signal, log }: Term): Promise<void> {
+async function renewUntilLost(term: Term): Promise<void> {
+  const { lease, gate, reads, timing, clock, signal, log } = term
   const untilDueMs = () => Math.max(0, lease.renewedAtMs() + timing.renewEveryMs - clock.monotonicMs())
   let delayMs = untilDueMs()
   while (await sleep(clock, delayMs, signal)) {
@@ -140,13 +147,21 @@ async function renewUntilLost({ lease, gate, timing, clock, signal, log }: Term)
     const outcome = await lease.renew(signal, gate.isOpen() ? timing.callTimeoutMs : timing.renewDeadlineMs)
     if (signal.aborted) return
     if (outcome === 'taken') return log.warn('lost the leader lease to another process')
-    if (outcome === 'renewed') {
-      const wasPaused = !gate.isOpen()
-      gate.openUntil(lease.renewedAtMs() + timing.renewDeadlineMs)
-      if (wasPaused && gate.isOpen()) log.info('leader lease renewed; controllers resume')
-    }
+    if (outcome === 'renewed') reopenGate(term)
     delayMs = outcome === 'unanswered' ? timing.retryEveryMs : untilDueMs()
+    if (outcome === 'renewed' && reads.isFailing()) {
+      log.warn('cannot read from the API, although the leader lease is renewed; letting another process take over')
+      delayMs = 2 * timing.leaseDurationMs
+    }
   }
+}
+
+function reopenGate({ lease, gate, reads, timing, log }: Term): void {
+  const wasPaused = !gate.isOpen()
+  gate.openUntil(lease.renewedAtMs() + timing.renewDeadlineMs)
+  if (!wasPaused) return
+  reads.reset()
+  if (gate.isOpen()) log.info('leader lease renewed; controllers resume')
 }
 
 type LeaseSettings = Pick<LeaderOptions, 'client' | 'cached' | 'name' | 'namespace' | 'identity' | 'log'> & {

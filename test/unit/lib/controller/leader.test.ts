@@ -29,7 +29,7 @@ function createWorld(machineLeaseMs?: number) {
   }
   const simulateLatency = async (ms: number) => ms > 0 && sleep(clock, ms, stop.signal)
   const contend = (identity: string) => {
-    const state = { link: 'up' as Link, latencyMs: 0, terms: 0, requests: 0, isWatching: true }
+    const state = { link: 'up' as Link, latencyMs: 0, terms: 0, requests: 0, isWatching: true, canRead: true }
     let watched: Lease | undefined
     const cached = (): Lease | undefined => {
       if (state.isWatching && state.link === 'up') watched = stored
@@ -64,6 +64,7 @@ function createWorld(machineLeaseMs?: number) {
     const election = createElection({
       client,
       cached,
+      testRead: async () => assert.ok(state.canRead && state.link === 'up'),
       identity,
       lead,
       log,
@@ -98,6 +99,23 @@ for (const link of ['down', 'losing responses'] as const)
     await writing
     assert.equal([leader.isLeader(), writes, leader.terms], [true, 1, 1])
   })
+
+test('a leader that renews its lease but cannot read is replaced, and continues if nobody takes over', async () => {
+  await using world = createWorld()
+  const leader = world.contend('a')
+  await world.clock.advance(0)
+  leader.canRead = false
+  await world.clock.advance(30_000)
+  leader.canRead = true
+  await world.clock.advance(10_000)
+  assert.equal([leader.isLeader(), leader.terms], [true, 1])
+  const standby = world.contend('b')
+  await world.clock.advance(30_000)
+  assert.is(world.holder(), 'a')
+  leader.canRead = false
+  await world.clock.advance(16_000)
+  assert.equal([leader.isLeader(), standby.isLeader()], [false, true])
+})
 
 test('a stopping leader releases its lease although its last renewal was not acknowledged', async () => {
   const world = createWorld()
