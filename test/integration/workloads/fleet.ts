@@ -15,6 +15,8 @@ interface WorkloadFleetOptions {
   readonly machines?: Readonly<Record<string, Readonly<Record<string, string>>>>
   /** Whether pods start running: once they are bound or, without machines, once they exist. Defaults to true. */
   readonly runsPods?: boolean
+  /** Whether the timeline records changes. Defaults to false. */
+  readonly recordsChanges?: boolean
 }
 
 /** The members are available once the suite has started. */
@@ -31,13 +33,13 @@ export interface WorkloadFleet {
 /** Starts the fleet before the suite's first test and stops it after the last. */
 export function useWorkloadFleet(
   test: Test,
-  { machines = {}, runsPods = true }: WorkloadFleetOptions = {},
+  { machines = {}, runsPods = true, recordsChanges = false }: WorkloadFleetOptions = {},
 ): WorkloadFleet {
   const fleet = {} as { -readonly [Member in keyof WorkloadFleet]: WorkloadFleet[Member] }
   const names = Object.keys(machines)
   let plane: ControlPlane | undefined
   test.before(async () => {
-    plane = await startControlPlane({ controllers: false })
+    plane = await startControlPlane({ controllers: false, recordsChanges })
     const { admin } = plane
     fleet.admin = admin
     fleet.kubeconfig = plane.kubeconfig
