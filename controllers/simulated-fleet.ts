@@ -11,7 +11,9 @@ import { type FindMachine, isPodCutOff, isUnitCutOff } from '../lib/workloads/re
 import { isUnitAvailable } from '../lib/workloads/unit-state.ts'
 import { createBudget } from './drain/budget.ts'
 import { createLastReplicaGuard, type FindReplicas, workloadKey } from './drain/last-replica.ts'
+import { type StartFirstContext, startsFirst } from './drain/start-first.ts'
 import { createCache, isActiveUnit } from './scheduler/cache/index.ts'
+import { selectBestHost } from './scheduler/choose.ts'
 import { asUnits } from './scheduler/pods.ts'
 import { requiredLabel } from './scheduler/rules/placed-pods.ts'
 import { getPlacementRequest } from './scheduler/rules/placement-request.ts'
@@ -196,6 +198,21 @@ export class SimulatedFleet {
   readonly #findReplicas: FindReplicas = (pod) => {
     const scale = disruption.scaleFor(pod.metadata, { find: this.#ownersIn(pod.metadata.namespace) })
     return scale && { desired: scale.replicas, pods: this.current(this.#podReplicas(pod)).pods }
+  }
+
+  /** Whether a drain would keep the pod running until its replacement is available. */
+  startsFirst(workload: Workload): boolean {
+    const [pod] = this.current([workload]).pods
+    const request = this.cache.cluster.getRequest(workload.name)
+    if (pod === undefined || request === undefined) return false
+    const context: StartFirstContext = {
+      find: this.#ownersIn(pod.metadata.namespace),
+      claims: { get: (key) => this.get(PersistentVolumeClaim, key) },
+      budgets: workload.budgets,
+      replicas: this.current(this.#podReplicas(pod)).pods,
+    }
+    // The pod still occupies its machine, which may keep its replacement out of the whole zone.
+    return startsFirst(pod, context) && selectBestHost(request, this.cache.cluster) !== undefined
   }
 
   /** The limit that forbids evicting one pod or a group of units, as the eviction API or a drain would report it. */

@@ -59,7 +59,7 @@ export function findEffects(fleet: SimulatedFleet, outage: Outage, names: readon
 /** Only a Service that has a ready endpoint now can lose its last one. */
 function findEndpointLoss(
   fleet: SimulatedFleet,
-  { origins }: Outage,
+  { origins, startedFirst }: Outage,
   isUp: (each: Workload) => boolean,
   failsOver: (serviceKey: string, lost: Workload) => boolean,
 ): Finding[] {
@@ -67,7 +67,7 @@ function findEndpointLoss(
     const workload = fleet.workloads.get(ref?.kind === 'Pod' ? `pod/${ref.namespace}/${ref.name}` : `${ref?.name}`)
     if (workload && !isUp(workload) && failsOver(serviceKey, workload)) return 'interrupted'
     if (workload ? !isUp(workload) : fleet.lost.has(nodeName)) return 'noEndpoint'
-    return workload && origins.has(workload) ? 'interrupted' : 'up'
+    return workload && origins.has(workload) && !startedFirst.has(workload) ? 'interrupted' : 'up'
   }
   /** The best state among the endpoints of each Service. */
   const states = new Map<string, ReturnType<typeof stateOf>>()

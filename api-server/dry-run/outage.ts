@@ -36,6 +36,8 @@ export class Outage {
   readonly origins = new Map<Workload, string>()
   readonly reasons = new Map<Workload, string | undefined>()
   readonly blocked = new Set<Workload>()
+  /** The pods that serve until their replacements are available. */
+  readonly startedFirst = new Set<Workload>()
   /** The workloads that wait for a machine, with the message to show once they have one. */
   readonly #pending = new Map<Workload, string | undefined>()
   readonly #fleet: SimulatedFleet
@@ -94,7 +96,9 @@ export class Outage {
 
   async #drainGroup(group: readonly Workload[], from: string): Promise<void> {
     const blocker = this.#fleet.findBlocker(group)
+    const startingFirst = group.filter((each) => this.#fleet.startsFirst(each))
     if (blocker === undefined && group[0]?.machine === from) await this.#evict(group)
+    for (const each of startingFirst) this.startedFirst.add(each)
     for (const each of group.filter(({ machine }) => machine === from)) {
       this.blocked.add(each)
       this.reasons.set(each, blocker ?? 'its replacement would run on the same machine')
@@ -108,7 +112,7 @@ export class Outage {
     for (const [workload, machine] of undo ? this.origins : []) this.#fleet.bind(workload, machine)
     this.#fleet.cache.cluster.rechecks.clear()
     await this.#evict([])
-    for (const state of [this.origins, this.reasons, this.blocked, this.#fleet.lost]) state.clear()
+    for (const state of [this.origins, this.reasons, this.blocked, this.startedFirst, this.#fleet.lost]) state.clear()
   }
 
   #changeMachines(names: readonly string[], change: (machine: Machine) => object): void {

@@ -14,7 +14,6 @@ import { listExits } from '../../lib/workloads/exits.ts'
 import { createSelectorIndex } from '../selector-index.ts'
 import type { BudgetLookups } from './budget.ts'
 import { workloadKey } from './last-replica.ts'
-import { canStartFirst } from './start-first.ts'
 
 export type Indexed<T> = Pick<Informer<T>, 'get' | 'list' | 'inGroup' | 'groups' | 'subscribe'>
 
@@ -68,7 +67,6 @@ export function createBudgetLookups(
       return {
         desired: scale.replicas - countExited(pod, find),
         pods: replicas.filter((replica) => !overlay.isLeaving(replica)),
-        canStartFirst: canStartFirst(pod, find),
       }
     },
     contextOf: ({ spec }) => {

@@ -18,7 +18,7 @@ import { type ApiError, isApiError, writeUnlessChanged } from '../../lib/client/
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, filterSubscription } from '../../lib/client/informer.ts'
 import type { Sockets } from '../../lib/client/websocket.ts'
-import { setCondition } from '../../lib/controller/conditions.ts'
+import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import {
   type ControllerDeps,
   createController,
@@ -38,7 +38,7 @@ import type { Scheduler } from '../scheduler/index.ts'
 import { fitsElsewhere, listDestinations } from '../scheduler/simulate.ts'
 import type { Indexed } from './budget-lookups.ts'
 import { workloadKey } from './last-replica.ts'
-import { createDrainObserver, type DrainObserver, isMarked, needsDrainReconcile } from './observe.ts'
+import { createDrainObserver, type DrainObserver, type DrainSources, isMarked, needsDrainReconcile } from './observe.ts'
 import { type Action, isEvicted, listStopFirstPods, type Observed, plan } from './plan.ts'
 import { createDrainPulls } from './pull-ahead.ts'
 
@@ -47,6 +47,7 @@ export interface DrainOptions extends BudgetSources, ControllerDeps {
   readonly machines: Indexed<Machine>
   readonly units: Indexed<Unit>
   readonly pods: Indexed<Pod>
+  readonly claims: DrainSources['claims']
   readonly withCluster: Scheduler['withCluster']
 }
 
@@ -58,10 +59,10 @@ const PAUSE_FACTOR = 4
 
 /** Must be started by the leader, after the informers have synced. */
 export function createDrain(options: DrainOptions): Runnable {
-  const { client, machines, units, pods, log, clock = systemClock } = options
+  const { client, machines, units, pods, claims, log, clock = systemClock } = options
   const budgets = createInformer({ client, kind: PodDisruptionBudget, log })
   const ownersIn = (namespace: string): BudgetContext['find'] => createOwnerLookup(namespace, options)
-  const observer = createDrainObserver({ machines, units, pods, budgets, ownersIn })
+  const observer = createDrainObserver({ machines, units, pods, budgets, claims, ownersIn })
   const refused = new Map<string, string>()
   const pulls = createDrainPulls({
     client,
@@ -103,12 +104,13 @@ export function createDrain(options: DrainOptions): Runnable {
       async (action) => void (await carryOut(action)),
     )
     // No event reports that a budget allows an eviction, that a deletion on a faulty machine is overdue, that a
-    // replacement cannot be created, or that a pull is due again.
+    // replacement cannot be created or has warmed up, or that a pull is due again.
     const mustPoll =
       awaitedImages.size > 0 ||
       actions.some((action) => action.do === 'evict') ||
       observed.machines.some(findPodFault) ||
-      observed.pods?.some(awaitsReplacement)
+      observed.pods?.some(awaitsReplacement) ||
+      observed.machines.some(isUnfinished)
     return mustPoll ? { requeueAfterMs: EVICT_AGAIN_MS } : DONE
   }
   const controller = createController({ name: 'drain', reconcile, log, clock, backoff: RETRY })
@@ -124,7 +126,10 @@ export function createDrain(options: DrainOptions): Runnable {
     filterSubscription(units, (unit) => isRelevant(unit, interest)),
     filterSubscription(
       pods,
-      (pod) => interest.machines.has(pod.spec.nodeName ?? '') || interest.workloads.has(workloadKey(pod)),
+      (pod) =>
+        awaitsReplacement(pod) ||
+        interest.machines.has(pod.spec.nodeName ?? '') ||
+        interest.workloads.has(workloadKey(pod)),
     ),
     // A change to any member of a budget changes its status.
     filterSubscription(budgets, (budget) =>
@@ -134,6 +139,10 @@ export function createDrain(options: DrainOptions): Runnable {
   const trigger = createTrigger('drain trigger', sources, () => controller.enqueue(ROUND))
   // The group starts its members in order, so no budget is missed because its informer has not synced.
   return group('drain', [budgets, pulls, controller, trigger])
+}
+
+function isUnfinished({ status }: Readonly<Machine>): boolean {
+  return findCondition(status?.conditions, DRAINED)?.status === 'False'
 }
 
 /** The same interval as kubectl drain. */
@@ -176,6 +185,7 @@ function toLogFields(action: Action): object {
     case 'evict':
       return { do: action.do, machine: action.machine, pods: action.pods.length, atMost: action.maxEvictions }
     case 'replace':
+    case 'keep':
       return { do: action.do, pod: podName(action.pod) }
     case 'claim':
       return { do: action.do, budget: action.budget.metadata.name }
@@ -211,7 +221,8 @@ async function perform(deps: ApplyDeps, action: Action, signal: AbortSignal): Pr
     case 'evict':
       return evict(deps, action, signal)
     case 'replace':
-      return requestReplacement(deps, action, signal)
+    case 'keep':
+      return markPod(deps, action, signal)
     case 'forget': {
       const gone = Object.fromEntries(action.marks.map((mark) => [mark, null]))
       return patchUnit(deps, action.unit, { annotations: gone }, {}, signal)
@@ -248,15 +259,18 @@ async function evict(
   }
 }
 
-async function requestReplacement(
+async function markPod(
   { client, events }: ApplyDeps,
-  { pod, reason }: Extract<Action, { do: 'replace' }>,
+  action: Extract<Action, { do: 'replace' | 'keep' }>,
   signal: AbortSignal,
 ): Promise<void> {
+  const { pod, reason } = action
   const { name, namespace = '', resourceVersion } = pod.metadata
-  const body = { metadata: { resourceVersion, annotations: { [REPLACE_ANNOTATION]: 'true' } } }
+  const isReplaced = action.do === 'replace'
+  const body = { metadata: { resourceVersion, annotations: { [REPLACE_ANNOTATION]: isReplaced ? 'true' : null } } }
   await client.patch(Pod, name, { namespace, type: 'merge', body, signal })
-  events.record(pod, { type: 'Normal', reason: 'Drained', message: `stops when its replacement is ready: ${reason}` })
+  if (isReplaced)
+    events.record(pod, { type: 'Normal', reason: 'Drained', message: `stops when its replacement is ready: ${reason}` })
 }
 
 /** Prefers the budget's specific cause to the generic message. */

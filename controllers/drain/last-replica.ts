@@ -7,13 +7,11 @@ import { controllerOf } from '../../crds/kind/owners.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
 import { type FindMachine, isPodCutOff } from '../../lib/workloads/reachability.ts'
-import { isCountedAsActive } from '../../lib/workloads/replacement.ts'
+import { isCountedAsActive, remainingWarmUpMs } from '../../lib/workloads/replacement.ts'
 
 export interface Replicas {
   readonly desired: number
   readonly pods: readonly Readonly<Pod>[]
-  /** Whether a replacement may run beside the pod. */
-  readonly canStartFirst?: boolean
 }
 
 /** Returns undefined if the pod has a budget, or no owner with a replica count. */
@@ -37,9 +35,11 @@ interface ReplicaLookups {
   readonly findMachine: FindMachine
 }
 
-export function createLastReplicaGuard({ findReplicas, findMachine }: ReplicaLookups): LastReplicaGuard {
+/** With `now`, a pod that has only just become ready cannot stand in for the last one yet. */
+export function createLastReplicaGuard({ findReplicas, findMachine }: ReplicaLookups, now?: Date): LastReplicaGuard {
   const reserved = new Set<string | undefined>()
   const remainsAvailable = (pod: Readonly<Pod>): boolean => isPodAvailable(pod) && !reserved.has(pod.metadata.uid)
+  const isWarm = (pod: Readonly<Pod>): boolean => now === undefined || remainingWarmUpMs(pod, now.getTime()) === 0
   const isCutOff = (pod: Readonly<Pod>): boolean => isPodCutOff(pod, findMachine)
   return {
     claim: (group) => {
@@ -48,7 +48,9 @@ export function createLastReplicaGuard({ findReplicas, findMachine }: ReplicaLoo
         const others = pods.filter(({ metadata }) => !uids.has(metadata.uid))
         const stopsAllReplicas = pods.length - others.length >= desired
         const substitutes = others.filter((pod) => !isCutOff(pod) || group.every(isCutOff))
-        if (stopsAllReplicas || substitutes.some(remainsAvailable)) continue
+        const remaining = substitutes.filter(remainsAvailable)
+        if (stopsAllReplicas || remaining.some(isWarm)) continue
+        if (remaining[0]) return `${remaining[0].metadata.name} has only just become ready`
         const awaited = describeAwaited(others.filter(isCountedAsActive), findMachine)
         if (awaited !== undefined) return `it is the last available replica, and ${awaited}`
       }

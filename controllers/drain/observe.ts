@@ -6,18 +6,21 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { keyOf, versionOf } from '../../lib/client/informer.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { machineOfPod } from '../../lib/workloads/pod-state.ts'
+import { awaitsReplacement } from '../../lib/workloads/replacement.ts'
 import { machinesOfUnit } from '../../lib/workloads/unit-state.ts'
 import { createBudgetLookups, type Indexed, indexBudgets, type LookupSources } from './budget-lookups.ts'
+import { workloadKey } from './last-replica.ts'
 import { isEvicted, type Observed } from './plan.ts'
+import { describeReplacement, type StartFirstContext, startsFirst } from './start-first.ts'
 
-export interface DrainSources extends Omit<LookupSources, 'findBudgets'> {
+export interface DrainSources extends Omit<LookupSources, 'findBudgets'>, Pick<StartFirstContext, 'claims'> {
   /** Must still be empty. */
   readonly budgets: Indexed<PodDisruptionBudget>
   readonly machines: Indexed<Machine>
 }
 
 export interface DrainObserver {
-  observe(): Pick<Observed, 'machines' | 'units' | 'pods' | 'lookups'>
+  observe(): Pick<Observed, 'machines' | 'units' | 'pods' | 'lookups' | 'findReplacementWait'>
   /**
    * Records the response to a write, which stands in for the informer's unit until its watch event arrives. Otherwise
    * the next reconcile would undercount the moving units and evict too many.
@@ -38,15 +41,21 @@ export function isMarked({ metadata: { annotations } }: Readonly<Unit>): boolean
 const CONCERNED = 'concerned'
 const concernedMachines = (machine: Readonly<Machine>) => (needsDrainReconcile(machine) ? CONCERNED : undefined)
 const markedUnits = (unit: Readonly<Unit>) => (isMarked(unit) ? CONCERNED : undefined)
+const markedPods = (pod: Readonly<Pod>) => (awaitsReplacement(pod) ? CONCERNED : undefined)
 
 export function createDrainObserver(sources: DrainSources): DrainObserver {
-  const { machines, units, pods } = sources
+  const { machines, units, pods, claims, ownersIn } = sources
   const learned = new Map<string, Readonly<Unit>>()
   const newest = (unit: Readonly<Unit>) => learned.get(unit.metadata.name) ?? unit
   const evictedUids = new Map<string, string | undefined>()
   const isLeaving = (pod: Readonly<Pod>): boolean => evictedUids.has(keyOf(pod))
   const findBudgets = indexBudgets(sources.budgets)
   const lookups = createBudgetLookups({ ...sources, findBudgets }, { unit: newest, isLeaving })
+  const findReplacementWait = (pod: Readonly<Pod>): string | undefined => {
+    const replicas = pods.inGroup(workloadKey, workloadKey(pod) ?? '')
+    const context = { find: ownersIn(pod.metadata.namespace ?? ''), claims, budgets: findBudgets(pod), replicas }
+    return !isLeaving(pod) && startsFirst(pod, context) ? describeReplacement(pod, replicas) : undefined
+  }
   return {
     recordEviction: (pod) => void evictedUids.set(keyOf(pod), pod.metadata.uid),
     recordWrite: (unit) => void learned.set(unit.metadata.name, unit),
@@ -61,6 +70,7 @@ export function createDrainObserver(sources: DrainSources): DrainObserver {
       const names = new Set([
         ...machines.inGroup(concernedMachines, CONCERNED).map(({ metadata }) => metadata.name),
         ...marked.filter(isEvicted).flatMap(({ spec }) => spec.machineName ?? []),
+        ...pods.inGroup(markedPods, CONCERNED).flatMap(({ spec }) => spec.nodeName ?? []),
       ])
       const local = [...names].flatMap((name) => units.inGroup(machinesOfUnit, name)).map(newest)
       return {
@@ -68,6 +78,7 @@ export function createDrainObserver(sources: DrainSources): DrainObserver {
         units: [...new Set([...marked, ...local])],
         pods: [...names].flatMap((name) => pods.inGroup(machineOfPod, name)),
         lookups,
+        findReplacementWait,
       }
     },
   }

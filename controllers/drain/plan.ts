@@ -8,7 +8,6 @@ import { isServiceObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import {
   DRAINED,
-  type DrainGroup,
   drainParallelism,
   drainTaint,
   EVICT_FROM_ANNOTATION,
@@ -20,18 +19,16 @@ import {
 import { isMovingVolumes } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findPodFault } from '../../crds/machine/machine-faults.ts'
-import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { findCondition, type NewCondition } from '../../lib/controller/conditions.ts'
 import { classifyPods, type DrainPods, podName } from '../../lib/workloads/draining-pods.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { isPodAvailable } from '../../lib/workloads/pod-state.ts'
+import { isActive, isPodAvailable } from '../../lib/workloads/pod-state.ts'
 import { awaitsReplacement } from '../../lib/workloads/replacement.ts'
-import { isMoveFinished, isMovingFrom, isRunningUnready, unschedulableReason } from '../../lib/workloads/unit-state.ts'
+import { isMoveFinished, isMovingFrom } from '../../lib/workloads/unit-state.ts'
 import { type Budget, type BudgetLookups, createBudget } from './budget.ts'
+import { type BlockedUnits, buildDrainedCondition, type Drain } from './condition.ts'
 import { createLastReplicaGuard, type LastReplicaGuard } from './last-replica.ts'
-import { AWAITS_REPLACEMENT, needsReplacementFirst } from './start-first.ts'
 
 export interface Observed {
   /** At least those with a drain taint, a Drained condition or an evicted unit. */
@@ -44,6 +41,8 @@ export interface Observed {
   /** Why each pod waits for its image to reach another machine, by `podName`. */
   readonly awaitedImages?: ReadonlyMap<string, string>
   readonly lookups: BudgetLookups
+  /** Why the pod waits for its replacement. Undefined if it stops first. */
+  readonly findReplacementWait: (pod: Readonly<Pod>) => string | undefined
   /** Whether the units fit together on another machine. */
   readonly fitsOnOtherMachine: (unitGroup: readonly Readonly<Unit>[]) => boolean
   readonly now: Date
@@ -69,7 +68,8 @@ export type Action =
       readonly machine: string
       readonly reason: string
     }
-  | { readonly do: 'replace'; readonly pod: Readonly<Pod>; readonly reason: string }
+  /** Requests a replacement beside the pod, or cancels that. */
+  | { readonly do: 'replace' | 'keep'; readonly pod: Readonly<Pod>; readonly reason: string }
   | { readonly do: 'forget'; readonly unit: Readonly<Unit>; readonly marks: readonly Mark[]; readonly reason: string }
   /** The machine was uncordoned, which ends its drain. */
   | { readonly do: 'end'; readonly machine: Readonly<Machine>; readonly reason: string }
@@ -86,7 +86,7 @@ export function plan(observed: Observed): Action[] {
   const byMachine = new Map(observed.machines.map((machine) => [machine.metadata.name, machine]))
   const limits = {
     budget: createBudget(observed.lookups, observed.now),
-    lastReplicas: createLastReplicaGuard(observed.lookups),
+    lastReplicas: createLastReplicaGuard(observed.lookups, observed.now),
     fitsOnOtherMachine: observed.fitsOnOtherMachine,
   }
   const leaves = machinesToLeave(observed).map((name) => planMachineDrain(name, byMachine.get(name), observed, limits))
@@ -106,6 +106,7 @@ export function plan(observed: Observed): Action[] {
     ...leaves.flatMap(({ reason, podsToReplace }) =>
       podsToReplace.map((pod): Action => ({ do: 'replace', pod, reason })),
     ),
+    ...listCanceledReplacements(observed).map((pod): Action => ({ do: 'keep', pod, reason: UNCORDONED })),
     ...observed.units.flatMap(planAnnotationCleanup),
     ...observed.machines.filter(isUncordoned).map((machine): Action => ({ do: 'end', machine, reason: UNCORDONED })),
     ...observed.machines.flatMap((machine) => {
@@ -116,12 +117,20 @@ export function plan(observed: Observed): Action[] {
 }
 
 /** The Compose containers that still serve, and that will stop before their replacements start. */
-export function listStopFirstPods(observed: Pick<Observed, 'machines' | 'pods' | 'lookups'>): Readonly<Pod>[] {
-  const { machines, pods = [], lookups } = observed
+export function listStopFirstPods(
+  observed: Pick<Observed, 'machines' | 'pods' | 'findReplacementWait'>,
+): Readonly<Pod>[] {
+  const { machines, pods = [], findReplacementWait } = observed
   return machines
     .filter((machine) => isDraining(machine) && isMachineReady(machine) && findPodFault(machine) === undefined)
     .flatMap(({ metadata }) => classifyPods(metadata.name, pods).toEvict)
-    .filter((pod) => isServiceObject(pod) && isPodAvailable(pod) && !needsReplacementFirst(pod, lookups.findReplicas))
+    .filter((pod) => isServiceObject(pod) && isPodAvailable(pod) && findReplacementWait(pod) === undefined)
+}
+
+/** A replacement that never becomes ready would otherwise outlive the drain. */
+function listCanceledReplacements({ machines, pods = [] }: Observed): Readonly<Pod>[] {
+  const undrained = new Set(machines.filter((machine) => !isDraining(machine)).map(({ metadata }) => metadata.name))
+  return pods.filter((pod) => awaitsReplacement(pod) && isActive(pod) && undrained.has(pod.spec.nodeName ?? ''))
 }
 
 function machinesToLeave({ machines, units }: Observed): string[] {
@@ -141,27 +150,6 @@ interface Limits extends Pick<Observed, 'fitsOnOtherMachine'> {
   readonly lastReplicas: LastReplicaGuard
 }
 
-interface BlockedUnits {
-  readonly units: readonly Readonly<Unit>[]
-  readonly reason: string
-}
-
-interface Drain {
-  readonly name: string
-  readonly units: readonly Readonly<Unit>[]
-  /** False if only individually evicted units leave. */
-  readonly isFullDrain: boolean
-  readonly leaving: readonly Readonly<Unit>[]
-  readonly staying: readonly DrainGroup[]
-  /** Units that must leave but are blocked. */
-  readonly blocked: readonly BlockedUnits[]
-  /** Includes the units that start moving in this reconcile. */
-  readonly inProgress: readonly Readonly<Unit>[]
-  readonly pods: DrainPods
-  /** False while the moves in progress use up the concurrency limit. */
-  readonly mayEvictPods: boolean
-}
-
 interface EvictionRound {
   readonly name: string
   readonly reason: string
@@ -179,7 +167,7 @@ interface EvictionRound {
 function planMachineDrain(
   name: string,
   machine: Readonly<Machine> | undefined,
-  { units, pods: allPods = [], refused, awaitedImages = new Map(), lookups, now }: Observed,
+  { units, pods: allPods = [], refused, awaitedImages = new Map(), findReplacementWait, now }: Observed,
   limits: Limits,
 ): EvictionRound {
   const isFullDrain = machine !== undefined && isDraining(machine)
@@ -203,8 +191,13 @@ function planMachineDrain(
   const candidates = podEvictionLimit > 0 ? pods.toEvict : []
   const prepared = candidates.filter((pod) => !awaitedImages.has(podName(pod)))
   const waitReasons = new Map([...awaitedImages, ...findLastReplicas(prepared, limits)])
-  const replacedFirst = candidates.filter((pod) => needsReplacementFirst(pod, lookups.findReplicas))
-  for (const pod of replacedFirst) waitReasons.set(podName(pod), AWAITS_REPLACEMENT)
+  const replacedFirst: Readonly<Pod>[] = []
+  for (const pod of candidates) {
+    const wait = findReplacementWait(pod)
+    if (wait === undefined) continue
+    waitReasons.set(podName(pod), wait)
+    replacedFirst.push(pod)
+  }
   const staying = parties.filter(({ blockedReason }) => blockedReason !== undefined)
   return {
     name,
@@ -298,97 +291,4 @@ function report(machine: Readonly<Machine>, wanted: NewCondition | undefined): A
   const condition = { ...wanted, ...(generation === undefined ? {} : { observedGeneration: generation }) }
   const { lastTransitionTime: _, ...before } = drainCondition ?? {}
   return isDeepStrictEqual(before, condition) ? [] : [{ do: 'report', machine, condition, reason: condition.message }]
-}
-
-/** Builds the Drained condition, with a message of bounded length. Returns undefined if nothing is being drained. */
-function buildDrainedCondition(drain: Drain): NewCondition | undefined {
-  const { name, units, blocked, inProgress, isFullDrain, pods } = drain
-  const here = units.filter((unit) => isOn(unit, name))
-  const left = leftOf(drain, here)
-  if (!isFullDrain && left.length === 0) return undefined
-  const podsLeft = pods.toEvict.length + pods.terminating.length
-  const waiting = new Set(blocked.flatMap((each) => each.units))
-  const moving = [...new Set([...left, ...inProgress])].filter((unit) => !waiting.has(unit)).toSorted(byName)
-  const unplaced = units
-    .filter(({ metadata }) => metadata.annotations?.[MOVED_FROM] === name)
-    .filter(unschedulableReason)
-    .toSorted(byName)
-  const bound = isFullDrain ? here.filter(isBoundByOwner) : []
-  const mirrors = bound.filter(isMirror).length
-  const globals = bound.length - mirrors
-  const parts = [
-    toGo(left.length, podsLeft),
-    listed(
-      'moving',
-      moving.map((unit) => `${unit.metadata.name} (${describeMove(unit, name)})`),
-    ),
-    listed('waiting', [...blocked.map((each) => `${named(each.units)} (${each.reason})`), ...pods.blocked]),
-    listed(
-      'on no machine',
-      unplaced.map((unit) => `${unit.metadata.name} (${unschedulableReason(unit)})`),
-    ),
-    listed('staying', [
-      ...(isFullDrain ? drain.staying : []).map(
-        (unitGroup) => `${named(unitGroup.units)} (${unitGroup.blockedReason})`,
-      ),
-      ...pods.staying.map((pod) => `${pod.name} (${pod.reason})`),
-    ]),
-    globals === 0 ? '' : `staying: ${count(globals)} of Global units`,
-    mirrors + pods.mirrorPodCount === 0 ? '' : `staying: ${mirrors + pods.mirrorPodCount} from the machine's own files`,
-  ]
-  const message = parts.filter(Boolean).join('; ')
-  if (left.length + podsLeft === 0) return { type: DRAINED, status: 'True', reason: 'Drained', message }
-  const isMovingUnits = moving.some((unit) => isOn(unit, name) || !isRunningUnready(unit))
-  const isMovingPods = pods.terminating.length > 0 || (drain.mayEvictPods && pods.toEvict.length > pods.blocked.length)
-  return { type: DRAINED, status: 'False', reason: isMovingUnits || isMovingPods ? 'Draining' : 'Held', message }
-}
-
-/** Returns the units that must leave and are still on the machine. */
-function leftOf(
-  { isFullDrain, leaving, inProgress, staying }: Drain,
-  here: readonly Readonly<Unit>[],
-): Readonly<Unit>[] {
-  const requested = new Set([...leaving, ...inProgress])
-  const stay = new Set(staying.flatMap((unitGroup) => unitGroup.units))
-  return here.filter((unit) => (isFullDrain ? !stay.has(unit) && !isBoundByOwner(unit) : requested.has(unit)))
-}
-
-function byName(a: Readonly<Unit>, b: Readonly<Unit>): number {
-  return a.metadata.name < b.metadata.name ? -1 : 1
-}
-
-function isOn({ spec, status }: Readonly<Unit>, machine: string): boolean {
-  return spec.machineName === machine || status?.machineName === machine
-}
-
-function describeMove(unit: Readonly<Unit>, from: string): string {
-  const { spec } = unit
-  if (isOn(unit, from)) return 'stopping'
-  if (isRunningUnready(unit)) return `not ready on ${spec.machineName}`
-  return spec.machineName ? `starting on ${spec.machineName}` : 'to be placed'
-}
-
-function toGo(units: number, pods: number): string {
-  const parts = [...(units > 0 ? [count(units)] : []), ...(pods > 0 ? [pods === 1 ? '1 pod' : `${pods} pods`] : [])]
-  return parts.length === 0 ? 'nothing is left to move' : `${parts.join(' and ')} to go`
-}
-
-function count(units: number): string {
-  return units === 1 ? '1 unit' : `${units} units`
-}
-
-const SHOWN = 5
-/** Longer reasons are truncated. `flotilla why` shows them in full. */
-const MAX_LENGTH = 300
-
-function listed(what: string, texts: readonly string[]): string {
-  if (texts.length === 0) return ''
-  const shown = texts.slice(0, SHOWN).map((text) => (text.length > MAX_LENGTH ? `${text.slice(0, MAX_LENGTH)}…` : text))
-  const more = texts.length - shown.length
-  return `${what}: ${shown.join(', ')}${more > 0 ? ` and ${more} more` : ''}`
-}
-
-function named(units: readonly Readonly<Unit>[]): string {
-  const names = units.slice(0, SHOWN).map(({ metadata }) => metadata.name)
-  return `${names.join(' + ')}${units.length > SHOWN ? ` + ${units.length - SHOWN} more` : ''}`
 }

@@ -1,26 +1,62 @@
-/** Moves the only container of a Compose service with `order: start-first` as an update would replace it. Pure. */
+/** Moves the only replica of a Deployment as its rolling update would replace it: the new pod starts first. Pure. */
 import { controllerOf } from '../../crds/kind/owners.ts'
-import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
-import { Deployment, type Pod, ReplicaSet } from '../../crds/kubernetes/index.ts'
+import { Deployment, type Pod, type PodDisruptionBudget, ReplicaSet } from '../../crds/kubernetes/index.ts'
 import type { BudgetContext } from '../../lib/workloads/disruption.ts'
-import { isActive, isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
+import { isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
+import { awaitsReplacement, isCountedAsActive } from '../../lib/workloads/replacement.ts'
+import { mayRunTwice, type OverlapSources } from '../machine-lifecycle/overlap.ts'
+import { limitsOf } from '../workloads/deployment/sizes.ts'
 import { REPLICA_FAILURE } from '../workloads/replica-set/plan.ts'
-import type { FindReplicas } from './last-replica.ts'
 
-export const AWAITS_REPLACEMENT = 'it is the last available replica, and its replacement is not ready yet'
-
-/** False while the ReplicaSet cannot create another pod, for example because of a quota. */
-export function canStartFirst(pod: Readonly<Pod>, find: BudgetContext['find']): boolean {
-  if (!isComposeObject(pod)) return false
-  const set = find(ReplicaSet, controllerOf(pod.metadata)?.name ?? '') as ReplicaSet | undefined
-  if (set === undefined || set.status?.conditions?.some(({ type }) => type === REPLICA_FAILURE)) return false
-  const deployment = find(Deployment, controllerOf(set.metadata)?.name ?? '') as Deployment | undefined
-  return deployment?.spec.strategy?.rollingUpdate?.maxUnavailable === 0
+export interface StartFirstContext extends Pick<BudgetContext, 'find'>, Pick<OverlapSources, 'claims'> {
+  /** The budgets that select the pod. */
+  readonly budgets: readonly Readonly<PodDisruptionBudget>[]
+  /** The pods of its workload. */
+  readonly replicas: readonly Readonly<Pod>[]
 }
 
-/** Such a pod is not evicted, but deleted by its ReplicaSet. False once it is known that no machine has room. */
-export function needsReplacementFirst(pod: Readonly<Pod>, findReplicas: FindReplicas): boolean {
-  const replicas = isPodAvailable(pod) ? findReplicas(pod) : undefined
-  if (!replicas?.canStartFirst || replicas.desired > 1) return false
-  return !replicas.pods.filter(isActive).some(isUnschedulable)
+/**
+ * Whether the pod is not evicted, but deleted by its ReplicaSet when a replacement is available. False once it is known
+ * that no replacement can run beside it, so that the drain does not wait in vain.
+ */
+export function startsFirst(pod: Readonly<Pod>, { find, claims, budgets, replicas }: StartFirstContext): boolean {
+  const owner = controllerOf(pod.metadata)
+  if (owner?.kind !== ReplicaSet.kind || !isPodAvailable(pod)) return false
+  const set = find(ReplicaSet, owner.name) as ReplicaSet | undefined
+  const deployment = set && (find(Deployment, controllerOf(set.metadata)?.name ?? '') as Deployment | undefined)
+  if (set === undefined || deployment === undefined) return false
+
+  const { desired, unavailable } = limitsOf(deployment)
+  // An update that may stop the only pod at once does not show that a second one can become ready beside it.
+  if (desired !== 1 || unavailable > 0) return false
+  if (!mayRunTwice(pod, { claims, deployments: { get: () => deployment } })) return false
+  if (budgets.some(acceptsOutage)) return false
+  if (!awaitsReplacement(pod) && !budgets.every(allowsDisruption)) return false
+  return canPlaceReplacement(set, replicas)
+}
+
+function acceptsOutage({ spec }: Readonly<PodDisruptionBudget>): boolean {
+  return spec?.minAvailable === 0 || spec?.minAvailable === '0%'
+}
+
+/** A ReplicaSet does not consult budgets, so a pod that its budget protects is left to the eviction API. */
+function allowsDisruption({ status }: Readonly<PodDisruptionBudget>): boolean {
+  return (status?.disruptionsAllowed ?? 0) > 0
+}
+
+function canPlaceReplacement({ spec, status }: Readonly<ReplicaSet>, replicas: readonly Readonly<Pod>[]): boolean {
+  const cannotCreate = status?.conditions?.some(({ type }) => type === REPLICA_FAILURE)
+  const isPinned = Boolean(spec.template?.spec?.nodeName)
+  return !cannotCreate && !isPinned && !replicas.filter(isCountedAsActive).some(isUnschedulable)
+}
+
+/** Why the drain waits for a pod that starts first. */
+export function describeReplacement(pod: Readonly<Pod>, replicas: readonly Readonly<Pod>[]): string {
+  const { name, namespace } = pod.metadata
+  const replacement = replicas.find((each) => each.metadata.name !== name && isCountedAsActive(each))
+  if (replacement === undefined || isPodAvailable(replacement))
+    return 'it is the only replica, and its replacement is starting'
+  const diagnose = `flotilla why pod/${namespace}/${replacement.metadata.name}`
+  const override = `kubectl -n ${namespace} delete pod ${name}`
+  return `its replacement is not ready yet; see "${diagnose}", or accept an outage with "${override}"`
 }

@@ -2,13 +2,23 @@
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { findDisruptionTarget } from './disruption-target.ts'
 import { controllerKind } from './owner-references.ts'
-import { isActive, isOnLostMachine } from './pod-state.ts'
+import { isActive, isOnLostMachine, readyForMs } from './pod-state.ts'
 
 /** On a pod, if `true`: its ReplicaSet creates another pod, and deletes this one when that is available. */
 export const REPLACE_ANNOTATION = 'flotilla.dev/replace'
 
 export function awaitsReplacement({ metadata }: Readonly<Pod>): boolean {
   return metadata.annotations?.[REPLACE_ANNOTATION] === 'true'
+}
+
+/** Time for every proxy to learn of a new endpoint, and for a program without a probe to open its port. */
+const WARM_UP_MS = { withProbe: 3_000, withoutProbe: 10_000 }
+
+/** How much longer a ready pod must run before a drain stops the last other replica. 0 if it need not wait. */
+export function remainingWarmUpMs(pod: Readonly<Pod>, nowMs: number): number {
+  const hasProbe = pod.spec.containers?.some(({ readinessProbe, startupProbe }) => readinessProbe ?? startupProbe)
+  const remainingMs = (hasProbe ? WARM_UP_MS.withProbe : WARM_UP_MS.withoutProbe) - readyForMs(pod, nowMs)
+  return remainingMs > 0 ? remainingMs : 0
 }
 
 /** The pod is one of several that are interchangeable. */

@@ -6,7 +6,13 @@ import { errorMessage } from '../../../lib/util/errors.ts'
 import { countCompleted, hasExitedByItself, listExits, recordExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { type FindMachine, isPodCutOff } from '../../../lib/workloads/reachability.ts'
-import { awaitsReplacement, isAbandoned, isDisplaced, REPLACE_ANNOTATION } from '../../../lib/workloads/replacement.ts'
+import {
+  awaitsReplacement,
+  isAbandoned,
+  isDisplaced,
+  REPLACE_ANNOTATION,
+  remainingWarmUpMs,
+} from '../../../lib/workloads/replacement.ts'
 import { finishedAt, isAvailableFor, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
 
@@ -51,6 +57,8 @@ export function plan(
     .sort((a, b) => finishedAt(b) - finishedAt(a))
   const untilExpiryMs = (pod: Readonly<Pod>): number => finishedAt(pod) + DEAD_PODS.retentionMs - nowMs
   const kept = dead.slice(0, DEAD_PODS.max).filter((pod) => untilExpiryMs(pod) > 0 && !hasExitedByItself(pod))
+  const substitutes = outgoing.some(awaitsReplacement) ? staying.filter(isPodAvailable) : []
+  const warmUpsMs = substitutes.map((pod) => remainingWarmUpMs(pod, nowMs))
   return {
     ...(annotations && { annotations }),
     expired: dead.filter((pod) => !kept.includes(pod)),
@@ -67,7 +75,11 @@ export function plan(
       observedGeneration: set.metadata.generation ?? 0,
       ...(conditions.length > 0 && { conditions }),
     },
-    requeueAfterMs: shortestDelay([untilNextAvailableMs(active, set.spec, nowMs), ...kept.map(untilExpiryMs)]),
+    requeueAfterMs: shortestDelay([
+      untilNextAvailableMs(active, set.spec, nowMs),
+      ...warmUpsMs,
+      ...kept.map(untilExpiryMs),
+    ]),
   }
 }
 
@@ -88,7 +100,10 @@ function classifyActive(
   const leaving = findLeaving(set, active, findMachine)
   if (leaving.size === 0) return { staying: active, outgoing: [], replaced: [] }
   const staying = active.filter((pod) => !leaving.has(pod))
-  const available = staying.filter((pod) => isAvailableFor(pod, spec, nowMs))
+  const isDrain = [...leaving].some((pod) => awaitsReplacement(pod) && isPodAvailable(pod))
+  const available = staying
+    .filter((pod) => isAvailableFor(pod, spec, nowMs))
+    .filter((pod) => !isDrain || remainingWarmUpMs(pod, nowMs) === 0)
   const { replicas = 1 } = spec
   // Exited replicas need no substitute, but a replacement that has exited must not end the service.
   const running = Math.max(Math.min(replicas, 1), replicas - listExits(set).length)

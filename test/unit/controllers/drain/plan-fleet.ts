@@ -6,17 +6,18 @@ import type { ClusterCache } from '../../../../controllers/scheduler/cache/clust
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { buildCluster, fitsElsewhere } from '../../../../controllers/scheduler/simulate.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import type { PodDisruptionBudget } from '../../../../crds/kubernetes/index.ts'
+import type { PersistentVolumeClaim, PodDisruptionBudget } from '../../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { createObjectCache } from '../../../../lib/client/informer.ts'
 
 export interface Fleet extends Pick<Observed, 'machines' | 'units' | 'pods' | 'refused' | 'now'> {
   readonly budgets: readonly PodDisruptionBudget[]
+  readonly claims?: readonly PersistentVolumeClaim[]
   readonly find?: ReturnType<DrainSources['ownersIn']>
 }
 
 const log = pino({ level: 'silent' })
-const KINDS = ['machines', 'units', 'pods', 'budgets'] as const
+const KINDS = ['machines', 'units', 'pods', 'budgets', 'claims'] as const
 
 export function planFleet(fleet: Fleet): Action[] {
   const caches = Object.fromEntries(KINDS.map((kind) => [kind, createObjectCache(log)]))

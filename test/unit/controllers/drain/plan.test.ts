@@ -77,7 +77,8 @@ const brief = (action: Action): string => {
     case 'evict':
       return `evict ${action.maxEvictions} of ${action.pods.map(({ metadata }) => metadata.name).join('+')}`
     case 'replace':
-      return `replace ${action.pod.metadata.name}`
+    case 'keep':
+      return `${action.do} ${action.pod.metadata.name}`
     case 'forget':
       return `forget ${action.unit.metadata.name} ${action.marks.map((mark) => mark.split('/')[1]).join('+')}`
     case 'end':

@@ -1,43 +1,115 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { needsReplacementFirst } from '../../../../controllers/drain/start-first.ts'
 import { type PodSet, plan } from '../../../../controllers/workloads/replica-set/plan.ts'
-import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import type { Pod, PodDisruptionBudget } from '../../../../crds/kubernetes/index.ts'
+import { DRAIN_TAINT } from '../../../../crds/machine/drain.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
 import { REPLACE_ANNOTATION } from '../../../../lib/workloads/replacement.ts'
+import { planFleet } from './plan-fleet.ts'
 
-const test = suite('draining a start-first service')
+const test = suite('starting a replacement before a drained pod stops')
 
-const READY = { type: 'Ready', status: 'True' }
+const NOW_MS = 60_000
 const MARKED = { annotations: { [REPLACE_ANNOTATION]: 'true' } }
+const PROBED = { containers: [{ readinessProbe: {} }] }
+const ownedBy = (kind: string) => [{ apiVersion: 'apps/v1', kind, name: 'web', uid: kind, controller: true }]
+const readyFor = (seconds: number) => ({
+  type: 'Ready',
+  status: 'True',
+  lastTransitionTime: new Date(NOW_MS - seconds * 1_000).toISOString(),
+})
 
-function pod(condition: object, metadata: object = {}): Pod {
-  return { metadata, spec: {}, status: { conditions: [condition] } } as unknown as Pod
+function pod(name: string, condition: object, spec: object = {}, more: object = {}): Pod {
+  const metadata = { name, namespace: 'default', uid: name, ownerReferences: ownedBy('ReplicaSet'), ...more }
+  return { metadata, spec: { containers: [], ...spec }, status: { conditions: [condition] } } as unknown as Pod
 }
 
-const OLD = pod(READY, MARKED)
-const STARTING = pod({ ...READY, status: 'False' })
+const OWN = pod('old', readyFor(60), { nodeName: 'm1' })
+const OLD = pod('old', readyFor(60), { nodeName: 'm1' }, MARKED)
+const STARTING = pod('new', { type: 'Ready', status: 'False' }, { nodeName: 'm2' })
+const UNSCHEDULABLE = pod('new', { type: 'PodScheduled', status: 'False', reason: 'Unschedulable' })
 
 function planSet(spec: object, ...others: readonly Pod[]): unknown[] {
-  const { missing, surplus, status } = plan({ metadata: {}, spec } as PodSet, [OLD, ...others], 0)
-  return [missing, surplus, status.availableReplicas]
+  const { missing, surplus, requeueAfterMs } = plan({ metadata: {}, spec } as PodSet, [OLD, ...others], NOW_MS)
+  return [missing, surplus, requeueAfterMs]
 }
 
 test('a marked pod runs until its replacement is available, or the set is scaled down', () => {
-  assert.equal(planSet({}), [1, [], 1])
-  assert.equal(planSet({}, STARTING), [0, [], 1])
-  assert.equal(planSet({}, pod(READY)), [0, [OLD], 1])
-  assert.equal(planSet({ replicas: 0 }), [0, [OLD], 0])
+  assert.equal(planSet({}), [1, [], undefined])
+  assert.equal(planSet({}, STARTING), [0, [], undefined])
+  assert.equal(planSet({}, pod('new', readyFor(10))), [0, [OLD], undefined])
+  assert.equal(planSet({ replicas: 0 }), [0, [OLD], undefined])
+})
+
+test('a replacement warms up first, and for longer without a probe', () => {
+  assert.equal(planSet({}, pod('new', readyFor(4))), [0, [], 6_000])
+  assert.equal(planSet({}, pod('new', readyFor(1), PROBED)), [0, [], 2_000])
+  assert.equal(planSet({}, pod('new', readyFor(4), PROBED)), [0, [OLD], undefined])
 })
 
 test('a mark in the template creates no pods', () => {
-  assert.equal(planSet({ template: { metadata: MARKED } }), [0, [], 1])
+  assert.equal(planSet({ template: { metadata: MARKED } }), [0, [], undefined])
 })
 
-test('a drain does not wait for a replacement that fits on no machine', () => {
-  const waitsFor = (other: Pod) =>
-    needsReplacementFirst(OLD, () => ({ desired: 1, pods: [OLD, other], canStartFirst: true }))
-  assert.ok(waitsFor(STARTING))
-  assert.not(waitsFor(pod({ type: 'PodScheduled', status: 'False', reason: 'Unschedulable' })))
+interface Case {
+  readonly pods?: readonly Pod[]
+  readonly deployment?: object
+  readonly set?: object
+  readonly budget?: object
+  readonly isUncordoned?: boolean
+}
+
+const rolling = (maxSurge: unknown, maxUnavailable: unknown) => ({
+  strategy: { type: 'RollingUpdate', rollingUpdate: { maxSurge, maxUnavailable } },
 })
+const budget = (spec: object, disruptionsAllowed: number) => ({
+  budget: { spec: { selector: {}, ...spec }, status: { disruptionsAllowed } },
+})
+
+/** Returns the actions on pods, followed by the message of the condition. */
+function planDrain({ pods = [OWN], deployment, set, budget, isUncordoned }: Case): string {
+  const owners: Record<string, object> = {
+    Deployment: { metadata: { uid: 'Deployment' }, spec: { replicas: 1, ...rolling('25%', '25%'), ...deployment } },
+    ReplicaSet: { metadata: { uid: 'ReplicaSet', ownerReferences: ownedBy('Deployment') }, spec: {}, ...set },
+  }
+  const spec = isUncordoned ? {} : { unschedulable: true, taints: [{ key: DRAIN_TAINT, effect: 'NoSchedule' }] }
+  const actions = planFleet({
+    machines: [{ metadata: { name: 'm1' }, spec } as Machine],
+    units: [],
+    pods,
+    budgets: budget ? [{ metadata: { name: 'web', namespace: 'default' }, ...budget } as PodDisruptionBudget] : [],
+    find: ({ kind }) => owners[kind] as ApiObject,
+    now: new Date(NOW_MS),
+  })
+  return actions.map((action) => (action.do === 'report' ? action.reason : action.do)).join(', ')
+}
+
+const withClaim = { nodeName: 'm1', volumes: [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }] }
+const mounted = { containers: [{ volumeMounts: [{ name: 'data', mountPath: '/data' }] }] }
+const pair = (peer: Pod): Case => ({ deployment: { replicas: 2 }, pods: [OWN, peer] })
+
+const CASES: readonly [title: string, input: Case, expected: RegExp][] = [
+  ['is replaced first by default', {}, /^replace, /],
+  ['is replaced first with the order start-first', { deployment: rolling(1, 0) }, /^replace, /],
+  ['stops first with Recreate', { deployment: { strategy: { type: 'Recreate' } } }, /^evict, /],
+  ['stops first without a surge', { deployment: rolling(0, 1) }, /^evict, /],
+  ['stops first if an update would not wait either', { deployment: rolling(1, 1) }, /^evict, /],
+  ['stops first with data', { pods: [pod('old', readyFor(60), { ...withClaim, ...mounted })] }, /^evict, /],
+  ['stops first if it is pinned', { set: { spec: { template: { spec: { nodeName: 'm1' } } } } }, /^evict, /],
+  ['stops first if it is not ready', { pods: [pod('old', {}, { nodeName: 'm1' })] }, /^evict, /],
+  ['stops first if no machine has room', { pods: [OLD, UNSCHEDULABLE] }, /^evict, /],
+  ['stops first at a quota', { pods: [OLD], set: { status: { conditions: [{ type: 'ReplicaFailure' }] } } }, /^evict/],
+  ['is replaced first within its budget', budget({ maxUnavailable: 1 }, 1), /^replace, /],
+  ['is left to a budget that allows nothing', budget({ maxUnavailable: 0 }, 0), /^evict, /],
+  ['stops first if its budget accepts an outage', budget({ minAvailable: 0 }, 1), /^evict, /],
+  ['names a replacement that is not ready', { pods: [OLD, STARTING] }, /^1 pod to go.*flotilla why pod\/default\/new/],
+  ['is kept when the drain is canceled', { pods: [OLD, STARTING], isUncordoned: true }, /^keep$/],
+  ['waits for a peer to warm up', pair(pod('new', readyFor(2), { nodeName: 'm2' })), /^1 pod to go.*only just/],
+  ['is evicted beside a warm peer', pair(pod('new', readyFor(20), { nodeName: 'm2' })), /^evict, /],
+]
+
+for (const [title, input, expected] of CASES)
+  test(`a drained pod ${title}`, () => assert.match(planDrain(input), expected))
 
 test.run()
