@@ -1,6 +1,7 @@
 /**
  * Deletes conntrack entries that point to removed endpoints. The kernel keeps a connection's endpoint for its lifetime.
- * A TCP connection closes with its endpoint (for a lost machine, see `lost-machines`), but a UDP flow never does.
+ * A TCP connection closes with its endpoint (for a lost machine, see `lost-machines`), but a UDP flow never does, and
+ * neither does an unanswered TCP handshake, whose retransmissions would all go to the same address.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { limiter } from '../../lib/async/limiter.ts'
@@ -29,7 +30,9 @@ export function createConnections(onError: (error: unknown) => void): Connection
   return {
     clearStale: (before, after) => {
       const udp = changedEndpoints(before, after, 'udp')
-      if (udp.size > 0) serialize(() => deleteStaleFlows(udp)).catch(onError)
+      if (udp.size > 0) serialize(() => deleteStaleFlows('udp', udp)).catch(onError)
+      const tcp = new Map([...changedEndpoints(before, after, 'tcp')].filter(([, each]) => hasLostEndpoint(each)))
+      if (tcp.size > 0) serialize(() => deleteStaleFlows('tcp', tcp)).catch(onError)
       const removed = removedAllPortsEndpoints(before, after)
       if (removed.length > 0) serialize(() => deleteAllPortsFlows(removed)).catch(onError)
     },
@@ -58,6 +61,11 @@ export function changedEndpoints(
   return found
 }
 
+/** A handshake without an endpoint is refused at once, and leaves no entry. */
+function hasLostEndpoint({ before, after }: Endpoints): boolean {
+  return [...before].some((endpoint) => !after.has(endpoint))
+}
+
 function endpointsIn(group: Group = new Map()): Set<string> {
   return new Set([...group].flatMap(([key, value]) => (key.startsWith('eps ') ? [value] : [])))
 }
@@ -75,23 +83,27 @@ export function staleFlows(
 }
 
 // bounded input: one line of conntrack output
-const TRACKED = /^udp .*?dst=(\S+) sport=\d+ dport=(\d+) .*?src=(\S+) dst=\S+ sport=(\d+) /
+const TRACKED = /^(udp|tcp) .*?dst=(\S+) sport=\d+ dport=(\d+) .*?src=(\S+) dst=\S+ sport=(\d+) /
 
-/** Parses the UDP entries in `conntrack` output. */
+/** Parses the UDP and TCP entries in `conntrack` output. */
 export function parseConntrack(text: string): Connection[] {
   return text.split('\n').flatMap((line) => {
-    const [, address, port, from, at] = TRACKED.exec(line) ?? []
-    return address === undefined ? [] : [{ frontend: `${address} . udp . ${port}`, endpoint: `${from} . ${at}` }]
+    const [, protocol, address, port, from, at] = TRACKED.exec(line) ?? []
+    return address === undefined
+      ? []
+      : [{ frontend: `${address} . ${protocol} . ${port}`, endpoint: `${from} . ${at}` }]
   })
 }
 
-async function deleteStaleFlows(frontends: ReadonlyMap<string, Endpoints>): Promise<void> {
-  const { stdout } = await run('conntrack', ['-L', '-p', 'udp'], OPTIONS)
+const FILTERS = { udp: ['-p', 'udp'], tcp: ['-p', 'tcp', '--state', 'SYN_SENT'] }
+
+async function deleteStaleFlows(protocol: 'udp' | 'tcp', frontends: ReadonlyMap<string, Endpoints>): Promise<void> {
+  const { stdout } = await run('conntrack', ['-L', ...FILTERS[protocol]], OPTIONS)
   for (const { frontend, endpoint } of staleFlows(parseConntrack(stdout), frontends)) {
     const [address = '', , port = ''] = frontend.split(' . ')
     const [from = ''] = endpoint.split(' . ')
     const which = ['--orig-dst', address, '--orig-port-dst', port, '--reply-src', from]
-    await run('conntrack', ['-D', '-p', 'udp', ...which], OPTIONS)
+    await run('conntrack', ['-D', ...FILTERS[protocol], ...which], OPTIONS)
   }
 }
 

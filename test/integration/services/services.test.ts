@@ -353,6 +353,21 @@ test('a UDP client with a fixed source port reaches the current endpoints', asyn
   await change('both', at(FAR))
 })
 
+test('a handshake that a removed endpoint has not answered is retransmitted to the new one', async () => {
+  const [m1, m2] = fleet.machines
+  await m1.run('nft "add table ip silent; add chain ip silent in { type filter hook prerouting priority 0; }"')
+  await m1.run(`nft add rule ip silent in ip daddr ${TWO} tcp dport 8099 drop`)
+  const ports = (port: number) => [{ name: '', protocol: 'TCP', port }]
+  await serve('leader', { clusterIP: '10.96.1.99', ports: [{ port: 80 }] }, at(TWO), ports(8099))
+  await isTaken()
+  const connecting = m2.run("timeout 20 bash -c 'exec 3<>/dev/tcp/10.96.1.99/80'")
+  const findHandshake = () => m2.run('conntrack -L -p tcp --orig-dst 10.96.1.99 | grep SYN_SENT')
+  await until(findHandshake, { what: 'the unanswered handshake', timeoutMs: 10_000 })
+  const body = { endpoints: at(ONE), ports: ports(8080) }
+  await fleet.admin.patch(EndpointSlice, 'leader', { ...NAMESPACE, type: 'merge', body })
+  await connecting
+})
+
 test('without a tunnel, a unit that listens only on loopback refuses clients on other machines', async () => {
   await fleet.admin.patch(Subnet, 'net', { type: 'merge', body: { spec: { backend: { type: 'host-gw' } } } })
   const isRefused = async () => (await call(spots.far, 'tcp', UNITS, 7_001)) === 'refused'
