@@ -4,7 +4,7 @@ import type { Backend } from './backends.ts'
 
 export const BATCH_MS = 3_000
 /** For a new endpoint that may be the only one that a client can reach. */
-export const FIRST_ENDPOINT_BATCH_MS = 1_000
+export const FIRST_ENDPOINT_BATCH_MS = 200
 
 /** A change that may take traffic away from an endpoint is never delayed, because that would cost requests. */
 export function maxBatchDelayMs(
