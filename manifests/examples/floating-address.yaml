@@ -14,6 +14,8 @@ spec:
     [Unit]
     Description=Floating address for the Ingress (keepalived)
     StartLimitIntervalSec=0
+    # At a shutdown, the address moves before the proxy stops.
+    After=flotilla-ingress.service
 
     [Service]
     Environment=FLOATING_ADDRESS=CHANGE-ME

@@ -18,6 +18,14 @@ const ARGUMENTS = ['-f', CONFIG_FILE, '-S', `${MASTER_SOCKET},mode,600`]
 /** Loading thousands of certificates takes seconds. */
 export const LOAD_TIMEOUT_MS = 30_000
 
+/**
+ * At a shutdown, a soft stop lets requests finish, and closes each idle connection after its next response. Any other
+ * stop is immediate, because the ports would stay closed meanwhile.
+ */
+const FINISH_REQUESTS =
+  'systemctl is-system-running | grep -qx stopping && kill -USR1 $MAINPID && ' +
+  'timeout 10 tail --pid=$MAINPID --sleep-interval=0.1 -f /dev/null'
+
 const SERVICE_PROPERTIES = [
   'Description=Flotilla ingress proxy (HAProxy)',
   'Type=notify',
@@ -25,6 +33,8 @@ const SERVICE_PROPERTIES = [
   'RestartSec=1',
   'StartLimitIntervalSec=0',
   'KillMode=mixed',
+  'After=network.target',
+  `ExecStop=-/bin/sh -c '${FINISH_REQUESTS}'`,
   'SuccessExitStatus=143',
   'NoNewPrivileges=yes',
   'OOMScoreAdjust=-500',
