@@ -169,6 +169,8 @@ function machineReadRules(name: string): ResourceRule[] {
   const list = { ...read, verbs: ['list', 'watch'] }
   return [
     { ...read, resources: ['machines', 'units', 'subnets', 'updatepolicies', 'loadedimages'] },
+    // A reboot on the host waits until the machine's address has left the DNS caches.
+    { ...read, verbs: ['list'], resources: ['dnsnames'] },
     {
       ...list,
       resources: ['restoretests', 'volumebackups', 'volumetransfers'],

@@ -13,8 +13,8 @@ import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
 import { restoreDiskQueues } from '../../node-agent/machine/disk-queues.ts'
 import { leaveNetwork } from '../../node-agent/network/teardown.ts'
 import { LABEL } from '../../node-agent/pods/engine.ts'
-import { ORDER_UNIT } from '../../node-agent/pods/shutdown.ts'
 import { removeAllPods } from '../../node-agent/pods/teardown.ts'
+import { DEPARTURE_UNIT, ORDER_UNIT } from '../../node-agent/shutdown-units.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
 import { removeSlices } from '../../node-agent/units/systemd/slices.ts'
 import type { CommandContext } from '../cli/client/session.ts'
@@ -34,8 +34,8 @@ export async function uninstall(context: CommandContext, isForced: boolean): Pro
   if (departure?.effect === 'loses quorum') return EXIT_REFUSED
 
   await removeServices(print)
-  // These exist only on a machine with an Ingress or with pods.
-  for (const unit of [PROXY_SERVICE, ORDER_UNIT]) await systemctl('stop', unit).catch(() => undefined)
+  // These are transient, and may not exist.
+  for (const unit of [DEPARTURE_UNIT, PROXY_SERVICE, ORDER_UNIT]) await systemctl('stop', unit).catch(() => undefined)
   for (const directory of [RUN_DIRECTORY, SERVER_RUN_DIR, SERVER_RECORD_DIR])
     await rm(directory, { recursive: true, force: true })
   await rm(SERVERS_COPY, { force: true })

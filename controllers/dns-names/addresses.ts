@@ -1,5 +1,6 @@
 /** Chooses the addresses that a DNSName publishes. Pure. */
 import type { DNSName, Withdrawal } from '../../crds/dns/dns-name.ts'
+import { isDraining } from '../../crds/machine/drain.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
 import { isDeclaredRepaired } from '../../crds/machine/isolation.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -11,7 +12,7 @@ import { FIREWALL_BLOCKED, isExcluded } from '../../lib/ingress/machines.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { canForward } from '../load-balancer/plan.ts'
 import { isMarkedUnknown, type LeaseVerdict } from '../machine-lifecycle/plan.ts'
-import { REBOOT_LOCK_ANNOTATION } from '../update/reboot-lock.ts'
+import { REBOOT_LOCK_ANNOTATION, UNDO_ANNOTATION } from '../update/reboot-lock.ts'
 
 /** How long the proxy of a withdrawn address must be healthy before the address is published again. */
 const STABLE_MS = { afterFailure: 120_000, afterPlannedAbsence: 10_000 }
@@ -30,7 +31,7 @@ export interface ProxyState {
   readonly address: string | undefined
   /** An `impaired` proxy runs, but is firewalled or its machine is isolated. None runs without an Ingress. */
   readonly health: 'healthy' | 'impaired' | 'not running' | 'excluded' | 'failed'
-  /** The machine is about to reboot or to be removed. */
+  /** The machine is drained, or about to reboot or to be removed. */
   readonly isLeaving: boolean
 }
 
@@ -55,11 +56,16 @@ function readHealth(machine: Readonly<Machine>): ProxyState['health'] {
 function isLeaving(machine: Readonly<Machine>): boolean {
   const { metadata, spec, status } = machine
   if (activeRequest(machine)?.remove || metadata.deletionTimestamp) return true
+  if (status?.update?.phase === 'Rebooting' || isDrainedByUser(machine)) return true
   if (metadata.annotations?.[REBOOT_LOCK_ANNOTATION] === undefined) return false
   const lockedBoot = spec?.desiredUpdate?.bootID
   const hasRebooted = lockedBoot !== undefined && lockedBoot !== status?.bootID
   // A release that fails its trial reboots again without waiting.
   return !hasRebooted || status?.update?.phase === 'Trial' || status?.update?.phase === 'RollingBack'
+}
+
+function isDrainedByUser(machine: Readonly<Machine>): boolean {
+  return isDraining(machine) && machine.metadata.annotations?.[UNDO_ANNOTATION] === undefined
 }
 
 export function isPublishable({ spec }: Readonly<DNSName>, { address }: ProxyState): boolean {

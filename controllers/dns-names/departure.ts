@@ -1,9 +1,10 @@
-/** Decides whether a reboot or a removal must wait, because clients may still resolve a name to the machine. Pure. */
+/** Decides whether a drain, a reboot or a removal must wait, because clients may still resolve a name to the machine. Pure. */
 import { type DNSName, MAX_TTL_SECONDS } from '../../crds/dns/dns-name.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { formatTime } from '../../lib/time/format.ts'
+import { REBOOT_LOCK_ANNOTATION } from '../update/reboot-lock.ts'
 import { listUsableProxies, readProxyState } from './addresses.ts'
 
 /** A provider that has been failing for this long no longer delays anything. */
@@ -34,6 +35,12 @@ export function findDnsWait(machine: Readonly<Machine>, state: DnsState): DnsWai
     .filter(({ metadata, spec }) => !metadata.deletionTimestamp && !spec.dryRun)
     .map((name) => awaitWithdrawal(name, address, { ...state, machines }) ?? awaitExpiry(name, address, state.now))
     .find((wait) => wait !== undefined)
+}
+
+/** What keeps a drain from completing. A reboot lock and a removal wait by themselves, after their drains. */
+export function findDrainDnsWait(machine: Readonly<Machine>, state: DnsState): DnsWait | undefined {
+  const holdsLock = machine.metadata.annotations?.[REBOOT_LOCK_ANNOTATION] !== undefined
+  return holdsLock || machine.spec?.drain?.remove ? undefined : findDnsWait(machine, state)
 }
 
 /** When a reboot stops waiting, if the maintenance window is too short for the TTL. Otherwise it would never start. */

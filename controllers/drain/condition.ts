@@ -1,5 +1,5 @@
 /** Describes the progress of a drain in the Machine's condition Drained. Pure. */
-import { DRAINED, type DrainGroup, MOVED_FROM } from '../../crds/machine/drain.ts'
+import { AWAITING_DNS, DRAINED, type DrainGroup, MOVED_FROM } from '../../crds/machine/drain.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
@@ -29,7 +29,7 @@ export interface Drain {
 }
 
 /** Builds the Drained condition, with a message of bounded length. Returns undefined if nothing is being drained. */
-export function buildDrainedCondition(drain: Drain): NewCondition | undefined {
+export function buildDrainedCondition(drain: Drain, dnsWait: string | undefined): NewCondition | undefined {
   const { name, units, blocked, inProgress, isFullDrain, pods } = drain
   const here = units.filter((unit) => isOn(unit, name))
   const left = leftOf(drain, here)
@@ -65,7 +65,10 @@ export function buildDrainedCondition(drain: Drain): NewCondition | undefined {
     mirrors + pods.mirrorPodCount === 0 ? '' : `staying: ${mirrors + pods.mirrorPodCount} from the machine's own files`,
   ]
   const message = parts.filter(Boolean).join('; ')
-  if (left.length + podsLeft === 0) return { type: DRAINED, status: 'True', reason: 'Drained', message }
+  if (left.length + podsLeft === 0) {
+    if (dnsWait !== undefined) return { type: DRAINED, status: 'False', reason: AWAITING_DNS, message: dnsWait }
+    return { type: DRAINED, status: 'True', reason: 'Drained', message }
+  }
   const isMovingUnits = moving.some((unit) => isOn(unit, name) || !isRunningUnready(unit))
   const isMovingPods = pods.terminating.length > 0 || (drain.mayEvictPods && pods.toEvict.length > pods.blocked.length)
   return { type: DRAINED, status: 'False', reason: isMovingUnits || isMovingPods ? 'Draining' : 'Held', message }

@@ -5,6 +5,7 @@
  * disruptions in the PodDisruptionBudgets of namespace default. Concurrent instances are safe, because every write is
  * conditional on the version that it was decided on.
  */
+import type { DNSName } from '../../crds/dns/dns-name.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import { DRAINED, EVICT_FROM_ANNOTATION, MOVED_FROM, MOVED_UNREADY, withoutDrain } from '../../crds/machine/drain.ts'
@@ -34,6 +35,7 @@ import { podName } from '../../lib/workloads/draining-pods.ts'
 import { awaitsReplacement, REPLACE_ANNOTATION } from '../../lib/workloads/replacement.ts'
 import { isUnitAvailable, machinesOfUnit } from '../../lib/workloads/unit-state.ts'
 import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
+import { findDrainDnsWait } from '../dns-names/departure.ts'
 import type { Scheduler } from '../scheduler/index.ts'
 import { fitsElsewhere, listDestinations } from '../scheduler/simulate.ts'
 import type { Indexed } from './budget-lookups.ts'
@@ -48,6 +50,7 @@ export interface DrainOptions extends BudgetSources, ControllerDeps {
   readonly units: Indexed<Unit>
   readonly pods: Indexed<Pod>
   readonly claims: DrainSources['claims']
+  readonly dnsNames: Pick<Indexed<DNSName>, 'list' | 'subscribe'>
   readonly withCluster: Scheduler['withCluster']
 }
 
@@ -59,7 +62,7 @@ const PAUSE_FACTOR = 4
 
 /** Must be started by the leader, after the informers have synced. */
 export function createDrain(options: DrainOptions): Runnable {
-  const { client, machines, units, pods, claims, log, clock = systemClock } = options
+  const { client, machines, units, pods, claims, dnsNames, log, clock = systemClock } = options
   const budgets = createInformer({ client, kind: PodDisruptionBudget, log })
   const ownersIn = (namespace: string): BudgetContext['find'] => createOwnerLookup(namespace, options)
   const observer = createDrainObserver({ machines, units, pods, budgets, claims, ownersIn })
@@ -89,7 +92,10 @@ export function createDrain(options: DrainOptions): Runnable {
       interest.lacksCapacity ||= !fits
       return fits
     }
-    const actions = plan({ ...observed, fitsOnOtherMachine, refused, awaitedImages, now: clock.now() })
+    const now = clock.now()
+    const findDnsWait = (machine: Readonly<Machine>): string | undefined =>
+      findDrainDnsWait(machine, { names: dnsNames.list(), machines: machines.list(), now })?.message
+    const actions = plan({ ...observed, fitsOnOtherMachine, findDnsWait, refused, awaitedImages, now })
     restUntilMs = clock.monotonicMs() + Math.max(PAUSE_MS, PAUSE_FACTOR * (clock.monotonicMs() - begunMs))
     const carryOut = async (action: Action): Promise<boolean> => {
       const isDone = await apply({ ...options, clock, observer, refused }, action, context.signal)
@@ -104,7 +110,7 @@ export function createDrain(options: DrainOptions): Runnable {
       async (action) => void (await carryOut(action)),
     )
     // No event reports that a budget allows an eviction, that a deletion on a faulty machine is overdue, that a
-    // replacement cannot be created or has warmed up, or that a pull is due again.
+    // replacement cannot be created or has warmed up, that a pull is due again, or that a TTL has passed.
     const mustPoll =
       awaitedImages.size > 0 ||
       actions.some((action) => action.do === 'evict') ||
@@ -115,6 +121,7 @@ export function createDrain(options: DrainOptions): Runnable {
   }
   const controller = createController({ name: 'drain', reconcile, log, clock, backoff: RETRY })
   const sources = [
+    dnsNames,
     filterSubscription(
       machines,
       (machine) =>

@@ -43,6 +43,8 @@ export interface Observed {
   readonly lookups: BudgetLookups
   /** Why the pod waits for its replacement. Undefined if it stops first. */
   readonly findReplacementWait: (pod: Readonly<Pod>) => string | undefined
+  /** Why clients may still resolve a name to the machine. */
+  readonly findDnsWait?: (machine: Readonly<Machine>) => string | undefined
   /** Whether the units fit together on another machine. */
   readonly fitsOnOtherMachine: (unitGroup: readonly Readonly<Unit>[]) => boolean
   readonly now: Date
@@ -111,7 +113,7 @@ export function plan(observed: Observed): Action[] {
     ...observed.machines.filter(isUncordoned).map((machine): Action => ({ do: 'end', machine, reason: UNCORDONED })),
     ...observed.machines.flatMap((machine) => {
       const drain = drains.get(machine.metadata.name)
-      return report(machine, drain && buildDrainedCondition(drain))
+      return report(machine, drain && buildDrainedCondition(drain, observed.findDnsWait?.(machine)))
     }),
   ]
 }

@@ -18,6 +18,8 @@ export const MOVED_FROM = 'flotilla.dev/moved-from'
 export const MOVED_UNREADY = 'flotilla.dev/moved-unready'
 /** Machine condition: True when no movable units remain. */
 export const DRAINED = 'Drained'
+/** Its reason when the workloads have left, but DNS caches may still hold the machine's address. */
+export const AWAITING_DNS = 'AwaitingDNS'
 
 const DEFAULT_PARALLEL = 4
 const MAX_PARALLEL = 1_000

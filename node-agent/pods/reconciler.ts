@@ -6,7 +6,7 @@ import { setMaxListeners } from 'node:events'
 import { availableParallelism } from 'node:os'
 import { setImmediate } from 'node:timers/promises'
 import { findDockerFailure } from '../../crds/machine/machine-faults.ts'
-import { childController } from '../../lib/async/abort.ts'
+import { childController, setParentSignal } from '../../lib/async/abort.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { AGAIN, runLoop } from '../../lib/controller/loop.ts'
@@ -82,7 +82,11 @@ async function whilePodsExist(
   const { pods, servers, connectToServer, network, socketPath, log } = options
   const leaving = childController(signal)
   setMaxListeners(0, leaving.signal)
-  const relaying = servers && relayApi({ servers, connectToServer, network, log }, leaving.signal)
+  // The relay outlasts the signal, because preStop hooks may use the API while the machine shuts down.
+  const relay = new AbortController()
+  setParentSignal(relay.signal, signal)
+  setMaxListeners(0, relay.signal)
+  const relaying = servers && relayApi({ servers, connectToServer, network, log }, relay.signal)
   const health = createRuntimeHealth(options, inherited)
   const rounds: RoundState = { health, observed: new Map(), skipped: new Set() }
   const watching = runWatchdog(rounds, options, leaving.signal)
@@ -96,7 +100,8 @@ async function whilePodsExist(
   const isBroken = (): boolean => health.problem() !== undefined && idleEngineState(socketPath).error === undefined
   const retry = { delayMs: ENGINE_RETRY_MS, onError: health.roundFailed }
   // A loop of its own, so that changes of pods do not speed up the attempts to connect.
-  await runLoop({ sync, isLongRunning: true, retry, until: () => !pods.hasPods() && !isBroken() }, signal)
+  const until = (): boolean => !pods.hasPods() && !isBroken()
+  await runLoop({ sync, isLongRunning: true, retry, until }, signal).finally(() => relay.abort())
   leaving.abort()
   await Promise.all([relaying, watching])
 }

@@ -5,31 +5,29 @@
 
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import { run, runOrThrow } from '../../lib/os/command.ts'
-import { readTextOrEmpty } from '../../lib/os/files.ts'
+import { run } from '../../lib/os/command.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
-import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
 import { uidOf } from '../bound-objects.ts'
+import { AGENT_UNIT, ensureShutdownUnit, isAgentService, ORDER_UNIT, SYSTEMCTL_MS } from '../shutdown-units.ts'
 import { LABEL } from './engine.ts'
 import { createHooks } from './hooks.ts'
 import { hasStarted, type ObservedPod, observedPods } from './observed-pod.ts'
 import { hasFinished, MIN_GRACE_SECONDS, stopOrder } from './plan.ts'
 import { type StepDependencies, stepTargetOf, stopContainer } from './steps.ts'
 
-const AGENT_UNIT = 'flotilla-agent.service'
-export const ORDER_UNIT = 'flotilla-pods-order.service'
 /** Both fit into the 90 s that systemd gives the agent to stop. */
 const MAX_GRACE_SECONDS = 30
 const SHUTDOWN_MS = 55_000
-const SYSTEMCTL_MS = 10_000
 
-/** An agent that was started any other way leaves the host's systemd alone. */
-function isAgentService(): boolean {
-  return readTextOrEmpty('/proc/self/cgroup').includes(`/system.slice/${AGENT_UNIT}\n`)
-}
+const ORDER_PROPERTIES = [
+  'Description=Keeps Docker, DNS and the API running until Flotilla has stopped its pods',
+  'After=docker.service docker.socket containerd.service',
+  // A preStop hook may need them, for example to hand a database over.
+  'After=flotilla-names.service flotilla-server.service flotilla-controllers.service',
+  `Before=${AGENT_UNIT}`,
+]
 
-/** The unit lasts until the machine shuts down. */
 let isOrdered = false
 
 /**
@@ -38,17 +36,7 @@ let isOrdered = false
  */
 export async function orderShutdown(log: Logger, signal: AbortSignal): Promise<void> {
   if (isOrdered || !isAgentService()) return
-  const options = { timeoutMs: scaledTimeout(SYSTEMCTL_MS), signal }
-  const properties = ['After=docker.service docker.socket containerd.service', `Before=${AGENT_UNIT}`]
-  const unit = [`--unit=${ORDER_UNIT}`, '--description=Keeps Docker running until Flotilla has stopped its pods']
-  try {
-    isOrdered = (await run('systemctl', ['is-active', ORDER_UNIT], options)).code === 0
-    if (isOrdered) return
-    const flags = ['--no-block', '--collect', '--remain-after-exit', ...properties.map((one) => `--property=${one}`)]
-    await runOrThrow('systemd-run', [...unit, ...flags, 'true'], options)
-  } catch (error) {
-    if (!signal.aborted) log.warn({ err: error }, `${ORDER_UNIT} not started: a shutdown may wait 90 s for pods`)
-  }
+  isOrdered = await ensureShutdownUnit({ name: ORDER_UNIT, properties: ORDER_PROPERTIES }, log, signal)
 }
 
 /** Called when the agent stops; does nothing unless the machine is shutting down. Never rejects. */

@@ -6,6 +6,7 @@ import { isEssentialHostUnit } from '../../crds/unit/unit-name.ts'
 import { parseUnitFile } from '../../crds/unit/unit-syntax.ts'
 import { UNIT_SLICE } from '../../lib/os/slices.ts'
 import { oomScoreAdjByRequest } from '../pods/sandbox/resources.ts'
+import { DEPARTURE_UNIT } from '../shutdown-units.ts'
 import { unitNameOf } from './bound-units.ts'
 import type { DropIn } from './driver.ts'
 import { splitUnitName } from './unit-name.ts'
@@ -50,5 +51,7 @@ export function confinementDropIns(
   const written = new Set(parseUnitFile(content).entries.map(({ key }) => key))
   if (hasConfiguredSlice(unitName, units)) written.add('Slice')
   const lines = Object.entries(defaults).flatMap(([key, value]) => (written.has(key) ? [] : `${key}=${value}\n`))
-  return lines.length === 0 ? [] : [{ name: CONFINEMENT_DROP_IN, content: `[Service]\n${lines.join('')}` }]
+  // The service keeps running while a reboot waits for traffic to leave the machine.
+  const order = `[Unit]\nBefore=${DEPARTURE_UNIT}\n`
+  return [{ name: CONFINEMENT_DROP_IN, content: `${order}[Service]\n${lines.join('')}` }]
 }

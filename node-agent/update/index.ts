@@ -21,8 +21,10 @@ import type { Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, monotonicUs } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { ObservedPod } from '../pods/observed-pod.ts'
+import { isAgentService } from '../shutdown-units.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { createWarnOnce } from '../warn-once.ts'
+import { serveDepartures } from './departure.ts'
 import { openDownloads } from './download.ts'
 import { openScopedDownloads } from './download-process.ts'
 import type { UpdateEngine } from './engine.ts'
@@ -32,7 +34,14 @@ import { packagesEngine, watchRebootRequired } from './packages.ts'
 import { openRaucEngine } from './rauc/index.ts'
 import { afterLeavingServices, createLogindRebooter } from './reboot.ts'
 import { blockingRules, evaluatePolicy, type UpdateRules } from './rules.ts'
-import { type EngineInfo, stalledState, type UpdateState, unsupportedState, updateState } from './status.ts'
+import {
+  createStateReporter,
+  type EngineInfo,
+  stalledState,
+  type UpdateState,
+  unsupportedState,
+  updateState,
+} from './status.ts'
 import type { UpdateDependencies } from './steps.ts'
 import { failedUnits, systemBus } from './system-bus.ts'
 import { HEARTBEAT_FILE } from './trial-files.ts'
@@ -74,7 +83,12 @@ export function machineUpdates(options: UpdatesOptions): MachineUpdates {
   return {
     name: 'updates',
     onMachineChange: observer.onMachineChange,
-    start: (signal) => run(options, observer, signal),
+    start: async (signal) => {
+      const { onState, announce } = createStateReporter(options.onState)
+      const departure = { ...options, machine: observer.machine, announce }
+      const departures = isAgentService() && serveDepartures(departure, signal)
+      await Promise.all([run({ ...options, onState }, observer, signal), departures])
+    },
   }
 }
 

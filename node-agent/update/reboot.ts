@@ -67,7 +67,7 @@ export function createLogindRebooter({
 }
 
 /** For the reported phase to reach the controllers, and the withdrawal of the endpoints to reach all machines. */
-const LEAVE_SERVICES_MS = 1_000 + PROPAGATION_MS
+export const LEAVE_SERVICES_MS = 1_000 + PROPAGATION_MS
 
 /** Lets the replicas that no drain moves, such as those of DaemonSets, leave their Services before the reboot. */
 export function afterLeavingServices(rebooter: Rebooter): Rebooter {

@@ -1,4 +1,4 @@
-/** Builds the update status of a Machine. Pure. */
+/** Builds the update status of a Machine. */
 import type { Machine } from '../../crds/machine/machine.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { formatTime } from '../../lib/time/format.ts'
@@ -29,6 +29,29 @@ export function unsupportedState(unsupportedReason: string): UpdateState {
     update: { phase: 'Unable', message: unsupportedReason },
     conditions: [engineReady(unsupportedReason)],
     slots: undefined,
+  }
+}
+
+export interface StateReporter {
+  readonly onState: (state: UpdateState) => void
+  /** Reports the phase Rebooting from now on. Returns false if an update is rebooting the machine itself. */
+  readonly announce: () => boolean
+}
+
+export function createStateReporter(report: (state: UpdateState) => void): StateReporter {
+  let last: UpdateState | undefined
+  let isAnnounced = false
+  return {
+    onState: (state) => {
+      last = state
+      if (!isAnnounced) report(state)
+    },
+    announce: () => {
+      if (last === undefined || last.update.phase === 'Rebooting' || last.update.phase === 'RollingBack') return false
+      isAnnounced = true
+      report({ ...last, update: { ...last.update, phase: 'Rebooting', message: 'a reboot was requested on the host' } })
+      return true
+    },
   }
 }
 

@@ -1,20 +1,22 @@
-// deadline: 120 s
+// deadline: 180 s
 /**
  * Real machines with Docker: pods reach the API and Services with only the default pod configuration, and keep working
  * when agents, servers and machines fail.
  */
 import * as assert from 'uvu/assert'
-import { NetworkPolicy, Pod, RoleBinding, Service } from '../../crds/index.ts'
+import { Deployment, Machine, NetworkPolicy, Pod, RoleBinding, Service } from '../../crds/index.ts'
+import { Ingress } from '../../crds/kubernetes/network.ts'
 import { stayConnected } from '../suites/open-connections.ts'
 import { etcdV2Client } from '../support/etcd-v2/json-client.ts'
 import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
 import { type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { buildHostMountedPod, findNodeBinary, withHostDirectory } from '../support/pods/host-mounted-pod.ts'
 import { startWeb } from '../support/pods/web-deployment.ts'
+import { flotilla } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('a machine with pods', { needs: ['lab', 'nftables', 'docker', 'kubectl'] })
+const test = suiteOf('a machine with pods', { needs: ['lab', 'nftables', 'docker', 'kubectl', 'haproxy'] })
 const IN_DEFAULT = { namespace: 'default' }
 let fleet: LabFleet
 let faults: LabFaults
@@ -189,6 +191,77 @@ test('an isolated pod is unreachable from the moment its program starts', async 
   }
   const guarded = Array.from({ length: 2 }, (_, at) => codeOf(`guarded-${at}`, { labels }))
   assert.equal(await Promise.all([codeOf('open'), ...guarded]), [7, 0, 0])
+})
+
+const SINGLE_IP = '10.96.1.2'
+const SIGNALS = '/var/lib/signals'
+/** Answers after the number of milliseconds in the path. */
+const DELAYING_SERVER = `
+process.on('SIGTERM', () => process.exit())
+require('node:http').createServer(({ url }, reply) => setTimeout(() => reply.end('ok'), Number(url.slice(1)))).listen(80)`
+/** Exits with 1 at the first failed request, and with 0 when it is told to stop. */
+const STEADY_CLIENT = `
+const fs = require('node:fs')
+const ask = () => require('node:http').get('http://${SINGLE_IP}/0', { agent: false }, (reply) => {
+  reply.resume()
+  fs.writeFileSync('${SIGNALS}/started', '')
+  if (!fs.existsSync('${SIGNALS}/stop')) setTimeout(ask, 20)
+})
+ask()`
+const wait = <T>(what: string, check: () => Promise<T>) => until(check, { what, timeoutMs: 30_000 })
+
+test("a drain moves a Deployment's only replica without a failed request", async () => {
+  const { admin } = fleet.product
+  const labels = { app: 'single' }
+  const pod = { ...buildHostMountedPod([node, '-e', DELAYING_SERVER]), restartPolicy: 'Always' }
+  for (const container of pod.containers) container.readinessProbe = { tcpSocket: { port: 80 }, periodSeconds: 1 }
+  const spec = { selector: { matchLabels: labels }, template: { metadata: { labels }, spec: pod } }
+  const metadata = { name: 'single' }
+  await fleet.kubectl('cordon', 'm1')
+  await admin.create(Deployment, { metadata, spec: spec as Deployment['spec'] }, IN_DEFAULT)
+  const serviceSpec = { clusterIP: SINGLE_IP, selector: labels, ports: [{ port: 80 }] }
+  await admin.create(Service, { metadata, spec: serviceSpec }, IN_DEFAULT)
+  await wait('the first response', () => fleet.on('m1', `curl -sf -m 2 http://${SINGLE_IP}/0`))
+  await fleet.kubectl('uncordon', 'm1')
+  await run('steady', withHostDirectory(onFirst([node, '-e', STEADY_CLIENT]), SIGNALS))
+  await wait('the client', () => fleet.on('m1', `ls ${SIGNALS}/started`))
+
+  const { code, stdout, stderr } = await flotilla(['drain', 'm2', '--timeout', '40s'], fleet.product)
+  assert.is(code, 0, stdout + stderr)
+  await fleet.on('m1', `touch ${SIGNALS}/stop`)
+  assert.is(await exitCodeOf('steady'), 0)
+  await fleet.kubectl('uncordon', 'm2')
+})
+
+test('a reboot on the host withdraws the machine, lets requests finish, and keeps the API for preStop hooks', async () => {
+  const { admin } = fleet.product
+  const defaultBackend = { service: { name: 'single', port: { number: 80 } } }
+  await admin.create(Ingress, { metadata: { name: 'single' }, spec: { defaultBackend } }, IN_DEFAULT)
+  const pod = withHostDirectory(buildHostMountedPod([node, '-e', DELAYING_SERVER], 'm2'), SIGNALS)
+  const hook = [
+    '/usr/bin/bash',
+    '-c',
+    `"$0" -e "$1"; echo $? >${SIGNALS}/hook`,
+    node,
+    PROGRAM.replace(/\? JSON.*:/, '? 0 :'),
+  ]
+  for (const container of pod.containers) container.lifecycle = { preStop: { exec: { command: hook } } }
+  await run('hooked', pod)
+  const recordOrder = `ExecStop=-/bin/sh -c 'systemctl is-active flotilla-departure.service >${SIGNALS}/unit'`
+  const service = ['ExecStart=/bin/sleep infinity', recordOrder]
+  await fleet.apply({ 'late.service': { service, spec: { machineName: 'm2', failover: 'none' } } })
+  await fleet.activeOn('late.service')
+  await wait('the pod', async () => (await admin.get(Pod, 'hooked', IN_DEFAULT)).status?.phase === 'Running')
+  const address = (await admin.get(Machine, 'm2')).status?.addresses?.[0]?.address
+  await wait('the proxy', () => fleet.on('m1', `curl -sf -m 2 http://${address}/0`))
+
+  // It outlasts the wait for the Services.
+  const slowRequest = fleet.on('m1', `curl -sS -m 30 http://${address}/8000`)
+  const isWithdrawn = async () => (await admin.get(Machine, 'm2')).status?.update?.phase === 'Rebooting'
+  const [response] = await Promise.all([slowRequest, wait('the phase Rebooting', isWithdrawn), faults.reboot('m2')])
+  assert.is(response, 'ok')
+  await wait('the end of the reboot', async () => !(await isWithdrawn()))
+  assert.is((await faults.inside('m2', `cat ${SIGNALS}/hook ${SIGNALS}/unit`)).trim(), '0\ninactive')
 })
 
 test('the Deployment pods of a killed machine become Ready on other machines', async () => {

@@ -1,6 +1,7 @@
 /** The health of machines. */
 
 import { findDnsWait } from '../../../controllers/dns-names/departure.ts'
+import { REBOOT_LOCK_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
 import { DNSName } from '../../../crds/dns/dns-name.ts'
 import { DataCopy, Machine, Pod, Subnet, Unit, UpdatePolicy } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
@@ -175,9 +176,10 @@ export function isAnyMachineDown(view: View): boolean {
   return view.memoize('any machine down', () => !view.list<Machine>(Machine).every(isMachineReady))
 }
 
-/** A removal reports its wait in its own status. */
+/** A removal and a drain report their waits in their own status. */
 function describeDnsWait(machine: Readonly<Machine>, view: View): string[] {
   if (view.query === undefined || machine.spec?.drain?.remove || isRebooting(machine, view)) return []
+  if (machine.metadata.annotations?.[REBOOT_LOCK_ANNOTATION] === undefined) return []
   const names = view.list<DNSName>(DNSName)
   if (names.length === 0) return []
   const wait = findDnsWait(machine, { names, machines: view.list<Machine>(Machine), now: new Date() })

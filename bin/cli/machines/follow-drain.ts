@@ -1,5 +1,5 @@
 /** Follows the status of a drain or a removal, through restarts of the server. */
-import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
+import { AWAITING_DNS, DRAINED, isDraining } from '../../../crds/machine/drain.ts'
 import { activeRequest, hasActiveRequest, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
@@ -139,5 +139,6 @@ function readDrainState({ metadata, status }: Readonly<Machine>): DrainState | u
   const { message, reason } = condition
   if (condition.status === 'True')
     return { outcome: 'done', message, line: `machine/${metadata.name} drained: ${message}` }
+  if (reason === AWAITING_DNS) return { outcome: 'draining', message, line: message }
   return { outcome: 'draining', message, line: reason === 'Held' ? `waiting: ${message}` : undefined }
 }

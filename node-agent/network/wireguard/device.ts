@@ -79,6 +79,8 @@ export async function ensureDevice(): Promise<boolean> {
   if (!isInstalled('wireguard-go')) throw new Error(NO_DRIVER)
   // It forks into the background and exits when its device is deleted. In its own scope it outlives the agent's service.
   const scope = ['--scope', '--collect', '--quiet', '--description=Flotilla pod network (wireguard-go)']
+  // Otherwise a shutdown would stop it before the pods.
+  scope.push('--property=DefaultDependencies=no')
   if (existsSync('/run/systemd/system')) await runOrThrow('systemd-run', [...scope, 'wireguard-go', WIREGUARD_DEVICE])
   else await runOrThrow('wireguard-go', [WIREGUARD_DEVICE])
   return true

@@ -5,8 +5,12 @@ import { DNSName } from '../../../crds/dns/dns-name.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { REBOOT_REQUEST } from '../../../crds/update-policy/reboot-locks.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { openProvider } from '../../../lib/dns/open.ts'
-import { runCommand } from '../../support/clients/cli.ts'
+import { depart } from '../../../node-agent/update/departure.ts'
+import { LEAVE_SERVICES_MS } from '../../../node-agent/update/reboot.ts'
+import { runCommand, startCommand } from '../../support/clients/cli.ts'
+import { log } from '../../support/log.ts'
 import { addressOf, PROXY_FAILED, SERVING } from '../../support/objects/proxy-machines.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { type Knot, startKnot, TSIG_KEY } from '../acme/knot.ts'
@@ -98,6 +102,18 @@ test('only a takeover moves a name between fleets, and each takeover works once'
   assert.is(await knot.serial(ZONE), serial)
 })
 
+/** Node.js may run a timer slightly early. */
+const TIMER_TOLERANCE_MS = 5
+
+/** Returns the new expiry of the withdrawn addresses. */
+async function shortenWait(admin: ApiClient, name: string, remainingMs: number): Promise<number> {
+  const expiry = new Date(Date.now() + remainingMs)
+  const { status } = await admin.get(DNSName, name)
+  const withdrawn = status?.withdrawn?.map((entry) => ({ ...entry, cachedUntil: expiry.toISOString() }))
+  await admin.patch(DNSName, name, { type: 'merge', subresource: 'status', body: { status: { withdrawn } } })
+  return expiry.getTime()
+}
+
 test('a reboot and a removal wait until the withdrawn address has expired, and why shows it', async () => {
   await using fleet = await startDnsFleet(knot, [1, 2, 3])
   const { admin } = fleet
@@ -108,14 +124,7 @@ test('a reboot and a removal wait until the withdrawn address has expired, and w
       return stdout.includes('for DNS caches to drop')
     })
   const mayReboot = async () => (await admin.get(Machine, 'm2')).spec?.desiredUpdate?.allowReboot === true
-  /** Shortens the wait, and returns its new end. */
-  const expireSoon = async (): Promise<number> => {
-    const expiry = new Date(Date.now() + 500)
-    const { status } = await admin.get(DNSName, WWW)
-    const withdrawn = status?.withdrawn?.map((entry) => ({ ...entry, cachedUntil: expiry.toISOString() }))
-    await admin.patch(DNSName, WWW, { type: 'merge', subresource: 'status', body: { status: { withdrawn } } })
-    return expiry.getTime()
-  }
+  const expireSoon = (): Promise<number> => shortenWait(admin, WWW, 500)
   await fleet.add(WWW, 600)
   await fleet.awaitStatus(WWW, 'Published', [1, 2, 3])
 
@@ -133,6 +142,37 @@ test('a reboot and a removal wait until the withdrawn address has expired, and w
   const expiryMs = await expireSoon()
   await wait('the permission to reboot', mayReboot)
   assert.ok(Date.now() >= expiryMs)
+})
+
+test('a drain completes when the withdrawn address has expired, and an uncordon publishes it again', async () => {
+  await using fleet = await startDnsFleet(knot, [1, 2])
+  const name = `drain.${ZONE}`
+  await fleet.add(name, 600)
+  await fleet.awaitStatus(name, 'Published', [1, 2])
+  const drain = startCommand(['drain', 'm2'], fleet)
+  await drain.waitForOutput(/for DNS caches to drop/, { timeoutMs: 30_000 })
+  assert.equal(await knot.a(name), [addressOf(1)])
+  const expiryMs = await shortenWait(fleet.admin, name, 500)
+  assert.is((await drain.ended).code, 0)
+  assert.ok(Date.now() >= expiryMs)
+  // With the other proxy excluded, the address returns without a probation.
+  await runCommand(['uncordon', 'm2'], fleet)
+  await runCommand(['ingress', 'exclude', 'm1'], fleet)
+  await fleet.awaitStatus(name, 'Published', [2])
+})
+
+test('a reboot on the host, as by locksmith, waits until the withdrawn address has expired', async () => {
+  await using fleet = await startDnsFleet(knot, [1, 2])
+  const name = `host.${ZONE}`
+  await fleet.add(name, 600)
+  await fleet.awaitStatus(name, 'Published', [1, 2])
+  await fleet.report(2, { update: { phase: 'Rebooting' } })
+  await fleet.awaitStatus(name, 'Published', [1])
+  assert.equal(await knot.a(name), [addressOf(1)])
+  const expiryMs = await shortenWait(fleet.admin, name, LEAVE_SERVICES_MS + 1_000)
+  const machine = await fleet.admin.get(Machine, 'm2')
+  await depart({ client: fleet.admin, machine: () => machine, announce: () => true, log }, AbortSignal.timeout(30_000))
+  assert.ok(Date.now() >= expiryMs - TIMER_TOLERANCE_MS)
 })
 
 test.run()

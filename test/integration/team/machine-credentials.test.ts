@@ -40,7 +40,7 @@ test('a machine lists only the kinds that every agent needs', async () => {
   const readable: string[] = []
   for (const { plural } of FLOTILLA_KINDS)
     if ((await read('m1', `${FLOTILLA}/${plural}`)) === 200) readable.push(plural)
-  assert.equal(readable, ['machines', 'units', 'subnets', 'updatepolicies', 'loadedimages'])
+  assert.equal(readable.toSorted(), ['dnsnames', 'loadedimages', 'machines', 'subnets', 'units', 'updatepolicies'])
 })
 
 for (const [plural, spec, field] of [

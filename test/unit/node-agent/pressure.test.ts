@@ -94,10 +94,11 @@ const unitOf = (name: string, spec: object, generation = 1) =>
   ({ metadata: { name, uid: name, generation }, spec: { content: '[Service]\n', ...spec } }) as Unit
 
 test("a Unit's own settings stay, and the host's services are not confined", () => {
+  const order = '[Unit]\nBefore=flotilla-departure.service\n'
   const render = (name: string, spec = {}) => confinementDropIns(unitOf(name, spec), 2_048 * MIB)[0]?.content
   const resources = { requests: { memory: '512Mi' } }
-  assert.is(render('a.service', { resources }), '[Service]\nSlice=flotilla-units.slice\nOOMScoreAdjust=750\n')
-  assert.is(render('a.service', { content: '[Service]\nSlice=own.slice\n' }), '[Service]\nOOMScoreAdjust=999\n')
+  assert.is(render('a.service', { resources }), `${order}[Service]\nSlice=flotilla-units.slice\nOOMScoreAdjust=750\n`)
+  assert.is(render('a.service', { content: '[Service]\nSlice=own.slice\n' }), `${order}[Service]\nOOMScoreAdjust=999\n`)
   assert.equal(
     ['docker.service', 'ssh.service', 'a.timer'].flatMap((name) => render(name) ?? []),
     [],
