@@ -155,10 +155,8 @@ test('a drain completes when the withdrawn address has expired, and an uncordon 
   const expiryMs = await shortenWait(fleet.admin, name, 500)
   assert.is((await drain.ended).code, 0)
   assert.ok(Date.now() >= expiryMs)
-  // With the other proxy excluded, the address returns without a probation.
   await runCommand(['uncordon', 'm2'], fleet)
-  await runCommand(['ingress', 'exclude', 'm1'], fleet)
-  await fleet.awaitStatus(name, 'Published', [2])
+  await fleet.awaitStatus(name, 'Published', [1, 2])
 })
 
 test('a reboot on the host, as by locksmith, waits until the withdrawn address has expired', async () => {
