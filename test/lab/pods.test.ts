@@ -9,7 +9,7 @@ import { Ingress } from '../../crds/kubernetes/network.ts'
 import { stayConnected } from '../suites/open-connections.ts'
 import { etcdV2Client } from '../support/etcd-v2/json-client.ts'
 import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
-import { type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
+import { isActive, type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { buildHostMountedPod, findNodeBinary, withHostDirectory } from '../support/pods/host-mounted-pod.ts'
 import { startWeb } from '../support/pods/web-deployment.ts'
 import { flotilla } from '../support/processes/product.ts'
@@ -221,14 +221,14 @@ test("a drain moves a Deployment's only replica without a failed request", async
   await admin.create(Deployment, { metadata, spec: spec as Deployment['spec'] }, IN_DEFAULT)
   const serviceSpec = { clusterIP: SINGLE_IP, selector: labels, ports: [{ port: 80 }] }
   await admin.create(Service, { metadata, spec: serviceSpec }, IN_DEFAULT)
-  await wait('the first response', () => fleet.on('m1', `curl -sf -m 2 http://${SINGLE_IP}/0`))
+  await wait('the first response', () => faults.inside('m1', `curl -sf -m 2 http://${SINGLE_IP}/0`))
   await fleet.kubectl('uncordon', 'm1')
   await run('steady', withHostDirectory(onFirst([node, '-e', STEADY_CLIENT]), SIGNALS))
-  await wait('the client', () => fleet.on('m1', `ls ${SIGNALS}/started`))
+  await wait('the client', () => faults.inside('m1', `ls ${SIGNALS}/started`))
 
   const { code, stdout, stderr } = await flotilla(['drain', 'm2', '--timeout', '40s'], fleet.product)
   assert.is(code, 0, stdout + stderr)
-  await fleet.on('m1', `touch ${SIGNALS}/stop`)
+  await faults.inside('m1', `touch ${SIGNALS}/stop`)
   assert.is(await exitCodeOf('steady'), 0)
   await fleet.kubectl('uncordon', 'm2')
 })
@@ -250,13 +250,13 @@ test('a reboot on the host withdraws the machine, lets requests finish, and keep
   const recordOrder = `ExecStop=-/bin/sh -c 'systemctl is-active flotilla-departure.service >${SIGNALS}/unit'`
   const service = ['ExecStart=/bin/sleep infinity', recordOrder]
   await fleet.apply({ 'late.service': { service, spec: { machineName: 'm2', failover: 'none' } } })
-  await fleet.activeOn('late.service')
+  await fleet.waitForUnit('late.service', isActive)
   await wait('the pod', async () => (await admin.get(Pod, 'hooked', IN_DEFAULT)).status?.phase === 'Running')
   const address = (await admin.get(Machine, 'm2')).status?.addresses?.[0]?.address
-  await wait('the proxy', () => fleet.on('m1', `curl -sf -m 2 http://${address}/0`))
+  await wait('the proxy', () => faults.inside('m1', `curl -sf -m 2 http://${address}/0`))
 
   // It outlasts the wait for the Services.
-  const slowRequest = fleet.on('m1', `curl -sS -m 30 http://${address}/8000`)
+  const slowRequest = faults.inside('m1', `curl -sS -m 30 http://${address}/8000`)
   const isWithdrawn = async () => (await admin.get(Machine, 'm2')).status?.update?.phase === 'Rebooting'
   const [response] = await Promise.all([slowRequest, wait('the phase Rebooting', isWithdrawn), faults.reboot('m2')])
   assert.is(response, 'ok')
