@@ -154,5 +154,7 @@ export async function endureFault(site: Site, fault: PartialFault, victim: Victi
   } finally {
     await repair()
     await fleet.waitUntilBack()
+    // Otherwise each fault would hold the host back for longer than the one before.
+    await fleet.flotilla(`uncordon ${HOSTS.join(' ')}`)
   }
 }
