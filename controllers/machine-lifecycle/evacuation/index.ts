@@ -18,7 +18,7 @@ import type { LifecycleActions } from '../faults/index.ts'
 import { apply } from '../index.ts'
 import { mayRunTwice, type OverlapSources } from '../overlap.ts'
 import { applyToPod } from '../pods.ts'
-import { isEvacuated, listCandidates, type Occupants, planDisplacements, planMoves } from './plan.ts'
+import { isEvacuated, listCandidates, type Occupants, planMoves } from './plan.ts'
 
 export interface EvacuationOptions extends ControllerDeps, Pick<OverlapSources, 'deployments'> {
   readonly client: Pick<ApiWriter, 'patch' | 'delete'>
@@ -66,9 +66,8 @@ async function planEvacuation(
     mayRunTwice: (pod) => mayRunTwice(pod, options),
     nowMs: clock.now().getTime(),
   }
-  const displacements = planDisplacements(occupants)
   const candidates = listCandidates(occupants)
-  if (candidates.pods.length + candidates.unitGroups.length === 0) return { actions: [], ofPods: displacements }
+  if (candidates.pods.length + candidates.unitGroups.length === 0) return { actions: [], ofPods: [] }
 
   const objects = [
     [Machine, machines.list()],
@@ -77,6 +76,5 @@ async function planEvacuation(
     [PersistentVolumeClaim, claims.list()],
     [PersistentVolume, volumes.list()],
   ] as const
-  const { actions, ofPods } = planMoves(machine, candidates, await new SimulatedFleet().load(objects, signal))
-  return { actions, ofPods: [...displacements, ...ofPods] }
+  return planMoves(occupants, candidates, await new SimulatedFleet().load(objects, signal))
 }

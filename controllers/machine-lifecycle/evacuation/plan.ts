@@ -27,7 +27,6 @@ export interface Occupants {
   readonly nowMs: number
 }
 
-/** The workloads that must stop before they can start elsewhere. */
 export interface Candidates {
   readonly pods: readonly Readonly<Pod>[]
   readonly unitGroups: readonly (readonly Readonly<Unit>[])[]
@@ -42,31 +41,27 @@ export function isEvacuated(machine: Readonly<Machine>): boolean {
   return isMachineReady(machine) && isolation?.phase === 'Isolated' && isolation.reason !== 'MachineLost'
 }
 
-/** A displaced pod runs until its replacement is available, so that a wrong verdict stops nothing. */
-export function planDisplacements(occupants: Occupants): PodAction[] {
-  const reason = describeCause(occupants.machine)
-  return occupants.pods
-    .filter((pod) => isDueToLeave(pod, occupants) && !isDisplaced(pod) && occupants.mayRunTwice(pod))
-    .map((pod) => ({ do: 'displace', pod, reason, eventReason: EVENT_REASON }))
-}
-
-/** With a failed disk, the agent may be unable to confirm a stop, on which an exclusive workload would then wait. */
+/**
+ * A pod that may run twice leaves at once, because it serves until its replacement is available. The others must stop
+ * first. With a failed disk, the agent may be unable to confirm that, and an exclusive workload would stay down.
+ */
 export function listCandidates(occupants: Occupants): Candidates {
   const { machine, pods, units, mayRunTwice, nowMs } = occupants
-  if (nowMs - readFailedAtMs(machine) < FAULT_GRACE_MS) return { pods: [], unitGroups: [] }
+  const mayStop = nowMs - readFailedAtMs(machine) >= FAULT_GRACE_MS
   const confirmsStops = isNetworkFault(machine)
   const isMovable = (unit: Readonly<Unit>): boolean =>
-    !hasDurableState(unit) && !heldBy(unit) && (confirmsStops || !isExclusive(unit))
+    mayStop && !hasDurableState(unit) && !heldBy(unit) && (confirmsStops || !isExclusive(unit))
   const unitGroups = findDrainGroups(machine.metadata.name, units)
     .filter(({ blockedReason }) => blockedReason === undefined)
     .map((group) => group.units)
     .filter((group) => group.every(isMovable) && group.some(({ spec }) => spec.ports?.length))
   const stateless = pods.filter((pod) => isReplica(pod) && !writesData(pod) && isDueToLeave(pod, occupants))
-  return { pods: confirmsStops ? stateless.filter((pod) => !mayRunTwice(pod)) : [], unitGroups }
+  return { pods: stateless.filter((pod) => mayRunTwice(pod) || (mayStop && confirmsStops)), unitGroups }
 }
 
-/** Stops only the candidates that the scheduler would place on a machine in service. Changes `fleet`. */
-export function planMoves(machine: Readonly<Machine>, candidates: Candidates, fleet: SimulatedFleet): LifecycleActions {
+/** Moves only the candidates that the scheduler would place on a machine in service. Changes `fleet`. */
+export function planMoves(occupants: Occupants, candidates: Candidates, fleet: SimulatedFleet): LifecycleActions {
+  const { machine, mayRunTwice } = occupants
   const { name } = machine.metadata
   const reserve = (group: Group): boolean => {
     const source = fleet.cache.cluster.getHost(name)
@@ -86,7 +81,7 @@ export function planMoves(machine: Readonly<Machine>, candidates: Candidates, fl
   const keepsHolder = isNetworkFault(machine)
   return {
     actions: unitGroups.flat().map((unit): Action => ({ do: 'release', unit, machine: name, keepsHolder, ...cause })),
-    ofPods: pods.map((pod): PodAction => ({ do: 'replace', pod, ...cause })),
+    ofPods: pods.map((pod): PodAction => ({ do: mayRunTwice(pod) ? 'displace' : 'replace', pod, ...cause })),
   }
 }
 
@@ -94,7 +89,7 @@ function isDueToLeave(pod: Readonly<Pod>, { machine, nowMs }: Occupants): boolea
   const failedAtMs = readFailedAtMs(machine)
   // The scheduler avoids the machine, so the template of a later pod names it, and a replacement would return there.
   const isPinned = Date.parse(pod.metadata.creationTimestamp ?? '') > failedAtMs - TIMESTAMP_PRECISION_MS
-  if (isPinned || !isActive(pod)) return false
+  if (isPinned || !isActive(pod) || isDisplaced(pod)) return false
   const tolerations = pod.spec.tolerations as Tolerations
   if (isNetworkFault(machine) && toleratedSeconds(tolerations, NETWORK_UNAVAILABLE_TAINT) > 0) return false
   return nowMs - failedAtMs >= toleratedSeconds(tolerations, UNREACHABLE) * 1_000
