@@ -123,7 +123,7 @@ step('uncordon ends the hold-back, and clears the count', async () => {
   await run('uncordon', 'm1')
   await until(async () => !isIsolated(await fleet.admin.get(Machine, 'm1')), { what: 'm1 is in service' })
   assert.is((await fleet.admin.get(Machine, 'm1')).status?.isolation?.failures, 0)
-  await untilMatches(() => listReadyMachines('all'), /^m1,/)
+  await untilMatches(() => listReadyMachines('all'), /^m1,/, {})
   assert.equal(await listStayingPods(), stayingPods)
 })
 

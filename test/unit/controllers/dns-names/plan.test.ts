@@ -10,6 +10,7 @@ import type { DNSName } from '../../../../crds/dns/dns-name.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { PUBLIC_ADDRESS } from '../../../../crds/machine/public-address.ts'
 import { EXCLUDE_LABEL, FIREWALL_BLOCKED } from '../../../../lib/ingress/machines.ts'
+import { withIsolation } from '../../../support/objects/network-conditions.ts'
 import {
   addressOf,
   beforeUpgrade,
@@ -98,6 +99,17 @@ test('a returning machine must be stable, briefly after a planned reboot, unless
   assert.equal([chooseAfter(119_000, lost), chooseAfter(120_000, lost)], [[A1], [A1, A2]])
   assert.equal([chooseAfter(9_000, LEAVING), chooseAfter(10_000, LEAVING)], [[A1], [A1, A2]])
   assert.equal(chooseAfter(0, lost, proxyMachine(1, PROXY_FAILED)), [A2])
+})
+
+test('a held-back machine is withdrawn unless it is the last, and a declared repair ends its probation', () => {
+  const heldBack = withIsolation(M2, { phase: 'HeldBack', reason: 'DiskFailure' })
+  assert.equal(choose([M1, heldBack]), [A1])
+  assert.equal(choose([heldBack]), [A2])
+  const chooseWith = (failures: number): readonly string[] => {
+    const returned = withIsolation(M2, { phase: 'InService', failures })
+    return chooseAddresses(afterWithdrawing(heldBack), [A1], fleetOf([M1, returned])).addresses
+  }
+  assert.equal([chooseWith(1), chooseWith(0)], [[A1], [A1, A2]])
 })
 
 test('a returning machine must be stable even if it first reports no address, or another one', () => {
