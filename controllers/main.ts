@@ -59,6 +59,7 @@ import { createLoadBalancers } from './load-balancer/index.ts'
 import { createEvacuation } from './machine-lifecycle/evacuation/index.ts'
 import { createMachineLifecycle, type MachineLifecycle } from './machine-lifecycle/index.ts'
 import { createNamespaceIsolation } from './namespace-isolation/index.ts'
+import { createProxyAdmission } from './namespace-isolation/proxy-admission.ts'
 import { createNetworkIsolation } from './network-isolation/index.ts'
 import { createPersistentVolumes } from './persistent-volumes/index.ts'
 import { createScheduler } from './scheduler/index.ts'
@@ -270,6 +271,7 @@ function createNetworkControllers(
     createSubnets({ ...shared, pods, services }),
     createNetworkIsolation(shared),
     createNamespaceIsolation(shared),
+    createProxyAdmission({ ...shared, services, ingresses, ingressClasses }),
     slices,
     legacyEndpoints,
     createEndpointSlices({ ...shared, pods, services, slices, legacyEndpoints }),

@@ -111,6 +111,7 @@ const CONTROLLERS: Role = {
     { verbs: ['create'], groups: [''], resources: VOLUMES, subresources: OBJECT },
     { verbs: ['create'], groups: ['storage.k8s.io'], resources: ['storageclasses'], subresources: OBJECT },
     { verbs: ['create'], groups: ['networking.k8s.io'], resources: ['ingressclasses'], subresources: OBJECT },
+    { verbs: ['create'], groups: ['networking.k8s.io'], resources: ['networkpolicies'], subresources: OBJECT },
     { verbs: ['patch'], groups: ['networking.k8s.io'], resources: ['ingresses'], subresources: ['status'] },
     // The ACME controller stores its account key and the certificates.
     { verbs: ['create'], groups: [''], resources: ['secrets'], subresources: OBJECT },

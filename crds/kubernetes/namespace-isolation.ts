@@ -5,6 +5,18 @@ import type { NetworkPolicy } from './index.ts'
 /** Marks the policies that the command maintains. */
 export const ISOLATION_LABEL = 'flotilla.dev/isolation'
 
+/** The value of that label on the policies that admit the ingress proxies, which a controller maintains instead. */
+export const PROXY_POLICY = 'proxies'
+
+/** `"true"` on an Ingress admits the proxies to the isolated pods behind its routes. */
+export const ADMIT_PROXIES = 'flotilla.dev/admit-proxies'
+
+export const proxyPolicyName = (serviceName: string): string => `proxies-to-${serviceName}`
+
+export function isProxyPolicy({ metadata }: Pick<NetworkPolicy, 'metadata'>): boolean {
+  return metadata.labels?.[ISOLATION_LABEL] === PROXY_POLICY
+}
+
 /** The policy that opens the pods of a namespace to each other. */
 export const SAME_NAMESPACE_POLICY = 'same-namespace'
 

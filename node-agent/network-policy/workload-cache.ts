@@ -5,6 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { Namespace, Pod } from '../../crds/kubernetes/index.ts'
+import { type MachineAddresses, machineAddresses } from '../../crds/subnet/host-addresses.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
@@ -13,15 +14,7 @@ import { findLabelCandidates } from '../../lib/client/label-index.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { isPeer, type PeerSelector, type PolicySnapshot, peerSelectorsOf } from './plan.ts'
-import {
-  labelsOf,
-  listRemoteRanges,
-  type MachineAddresses,
-  machineAddresses,
-  podWorkload,
-  unitWorkload,
-  type Workload,
-} from './workloads.ts'
+import { labelsOf, listRemoteRanges, podWorkload, unitWorkload, type Workload } from './workloads.ts'
 
 export interface WorkloadCacheOptions {
   readonly client: ApiReader

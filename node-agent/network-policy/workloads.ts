@@ -2,9 +2,10 @@
 
 import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import type { Namespace, Pod } from '../../crds/kubernetes/index.ts'
+import type { MachineAddresses } from '../../crds/subnet/host-addresses.ts'
 import { parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
-import { gatewayOf, readSubnets } from '../../crds/subnet/subnet-network.ts'
+import { readSubnets } from '../../crds/subnet/subnet-network.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { uidOf } from '../bound-objects.ts'
 
@@ -27,21 +28,6 @@ export interface Workload {
 
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
 const MAX_PORT = 65_535
-
-/** By machine: the addresses that its host processes use for traffic with pods. */
-export type MachineAddresses = ReadonlyMap<string, readonly string[]>
-
-export function machineAddresses(subnets: readonly Readonly<Subnet>[]): MachineAddresses {
-  const found = new Map<string, string[]>()
-  for (const { subnet, range } of readSubnets(subnets).leases) {
-    const { machineName, publicIP, privateIP: address = publicIP } = subnet.spec
-    if (machineName === undefined) continue
-    const [network = ''] = subnet.spec.cidr.split('/')
-    const others = found.get(machineName) ?? []
-    found.set(machineName, [...others, network, gatewayOf(range), ...(address ? [address] : [])])
-  }
-  return found
-}
 
 /** The pod ranges of all machines but this one. */
 export function listRemoteRanges(subnets: readonly Readonly<Subnet>[], machineName: string): string[] {

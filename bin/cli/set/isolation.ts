@@ -5,6 +5,7 @@ import type { ObjectOf } from '../../../crds/kind/kind.ts'
 import { selectsComposePods } from '../../../crds/kubernetes/compose-labels.ts'
 import {
   ISOLATION_LABEL,
+  isProxyPolicy,
   isUserPolicy,
   NON_COMPOSE_PODS,
   SAME_NAMESPACE_POLICY,
@@ -13,6 +14,7 @@ import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
+import { listServiceBackends } from '../../../lib/ingress/backends.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
@@ -49,7 +51,7 @@ async function applyPolicies({ api, out, signal }: Session, namespace: string): 
   const { items: services } = await client.list(Service, scope)
   const { items: ingresses } = await client.list(Ingress, scope)
   const planned = planPolicies(services, ingresses)
-  const existing = policies.filter(({ metadata }) => metadata.labels?.[ISOLATION_LABEL])
+  const existing = policies.filter((policy) => policy.metadata.labels?.[ISOLATION_LABEL] && !isProxyPolicy(policy))
   const existingNames = existing.map(({ metadata }) => metadata.name)
   for (const [name, spec] of planned) {
     if (existingNames.includes(name))
@@ -78,17 +80,12 @@ function planPolicies(
   services: readonly Service[],
   ingresses: readonly ObjectOf<typeof Ingress>[],
 ): Map<string, PolicySpec> {
-  const backends = ingresses.flatMap(({ spec }) => {
-    const paths = (spec?.rules ?? []).flatMap(({ http }) => http?.paths ?? [])
-    return [spec?.defaultBackend, ...paths.map(({ backend }) => backend)].flatMap((backend) => backend?.service ?? [])
-  })
+  const backends = ingresses.flatMap(listServiceBackends)
   const policies = new Map<string, PolicySpec>()
   for (const { metadata, spec } of services) {
     const { selector = {}, type, externalIPs = [] } = spec
     const isExternal = type === 'NodePort' || type === 'LoadBalancer' || externalIPs.length > 0
-    const routed = backends.flatMap(({ name, port }) =>
-      name === metadata.name ? (port?.number ?? port?.name ?? []) : [],
-    )
+    const routed = backends.flatMap(({ name, port }) => (name === metadata.name ? port : []))
     const published = (spec.ports ?? []).filter(
       ({ port, name = '' }) => isExternal || routed.includes(port) || routed.includes(name),
     )

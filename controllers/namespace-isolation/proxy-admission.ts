@@ -1,0 +1,95 @@
+/**
+ * The proxy-admission controller maintains a NetworkPolicy for each isolated Service behind an Ingress that asks for
+ * one. The policy follows the machines, and is deleted with the last such route or with the isolation.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { NetworkPolicy, type Service } from '../../crds/kubernetes/index.ts'
+import { ISOLATION_LABEL, isProxyPolicy, PROXY_POLICY } from '../../crds/kubernetes/namespace-isolation.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { machineAddresses } from '../../crds/subnet/host-addresses.ts'
+import { parseAddress } from '../../crds/subnet/ipv4-range.ts'
+import { Subnet } from '../../crds/subnet/subnet.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
+import { createInformer, distinctChanges, type Informer } from '../../lib/client/informer.ts'
+import {
+  type ControllerDeps,
+  createController,
+  createTrigger,
+  DONE,
+  type Reconcile,
+} from '../../lib/controller/controller.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import type { Ingress, IngressClass } from '../../lib/ingress/class.ts'
+import { isExcluded } from '../../lib/ingress/machines.ts'
+import { admitsProxies, type PolicySpec, planProxyPolicies } from './proxy-policies.ts'
+
+export interface ProxyAdmissionOptions extends Pick<ControllerDeps, 'log'> {
+  readonly client: ApiReader & Pick<ApiWriter, 'create' | 'patch' | 'delete'>
+  readonly ingresses: Pick<Informer<Ingress>, 'list' | 'inGroup' | 'subscribe'>
+  readonly ingressClasses: Pick<Informer<IngressClass>, 'list' | 'subscribe'>
+  readonly services: Pick<Informer<Service>, 'inGroup' | 'subscribe'>
+  readonly machines: Pick<Informer<Machine>, 'get' | 'subscribe'>
+}
+
+const namespaceOf = ({ metadata }: Pick<ApiObject, 'metadata'>): string => metadata.namespace ?? ''
+
+export function createProxyAdmission(options: ProxyAdmissionOptions): Runnable {
+  const { client, ingresses, ingressClasses, services, machines, log } = options
+  const policies = createInformer({ client, kind: NetworkPolicy, log })
+  const subnets = createInformer({ client, kind: Subnet, log })
+  const listProxyAddresses = (): string[] =>
+    [...machineAddresses(subnets.list())].flatMap(([name, addresses]) => {
+      const machine = machines.get(name)
+      return machine && isExcluded(machine) ? [] : addresses.filter((address) => parseAddress(address) !== undefined)
+    })
+  const reconcile: Reconcile = async ({ name: namespace }, { signal }) => {
+    const existing = policies.inGroup(namespaceOf, namespace)
+    if (existing.length === 0) return DONE
+    const planned = planProxyPolicies({
+      ingresses: ingresses.inGroup(namespaceOf, namespace),
+      classes: ingressClasses.list(),
+      services: services.inGroup(namespaceOf, namespace),
+      policies: existing,
+      proxyAddresses: listProxyAddresses(),
+    })
+    await applyPolicies(client, existing, planned, { namespace, signal })
+    return DONE
+  }
+  const controller = createController({ name: 'proxy-admission', reconcile, log })
+  const enqueueAll = (): void => {
+    const concerned = [...ingresses.list().filter(admitsProxies), ...policies.list().filter(isProxyPolicy)]
+    for (const namespace of new Set(concerned.map(namespaceOf))) controller.enqueue(namespace)
+  }
+  const addresses = [distinctChanges(subnets, ({ spec }) => spec), distinctChanges(machines, isExcluded)]
+  const sources = [policies, ingresses, ingressClasses, services, ...addresses]
+  return group('proxy-admission', [
+    policies,
+    subnets,
+    controller,
+    createTrigger('proxy-admission trigger', sources, enqueueAll),
+  ])
+}
+
+/** A conflict means that the cache is behind, and its update starts another reconcile. */
+async function applyPolicies(
+  client: ProxyAdmissionOptions['client'],
+  existing: readonly Readonly<NetworkPolicy>[],
+  planned: ReadonlyMap<string, PolicySpec>,
+  scope: { readonly namespace: string; readonly signal: AbortSignal },
+): Promise<void> {
+  const ignoreOutdated = ignoreApiError(404, 409)
+  for (const { metadata } of existing.filter(isProxyPolicy))
+    if (!planned.has(metadata.name)) await client.delete(NetworkPolicy, metadata.name, scope).catch(ignoreOutdated)
+  for (const [name, spec] of planned) {
+    const current = existing.find(({ metadata }) => metadata.name === name)
+    if (current === undefined) {
+      const metadata = { name, labels: { [ISOLATION_LABEL]: PROXY_POLICY } }
+      await client.create(NetworkPolicy, { metadata, spec }, scope).catch(ignoreOutdated)
+    } else if (isProxyPolicy(current) && !isDeepStrictEqual(current.spec, spec)) {
+      const body = [{ op: 'add', path: '/spec', value: spec }]
+      await client.patch(NetworkPolicy, name, { ...scope, type: 'json', body }).catch(ignoreOutdated)
+    }
+  }
+}
