@@ -62,6 +62,7 @@ export function createMachineFactsReader(
       dns: manager.dns,
       serverOutage: manager.serverOutage,
       ingress: manager.ingress,
+      failedBackends: manager.failedBackends,
       pressure: pressure.conditions(),
       warnings: [
         pressure.diskWarning() ?? [],

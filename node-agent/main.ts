@@ -15,7 +15,9 @@ import { createDataCopies, type DataCopies } from './data-copies/index.ts'
 import { legacyListeners } from './etcd-v2-forward/listeners.ts'
 import { type LoadedImages, openLoadedImages } from './images/index.ts'
 import { createImageSessions } from './images/sessions.ts'
+import { BackendMonitor } from './ingress/backend-monitor.ts'
 import { ingressRunnable } from './ingress/index.ts'
+import type { IngressOptions } from './ingress/state.ts'
 import { Traffic } from './ingress/traffic.ts'
 import { openLogArchive } from './logs/archive.ts'
 import { createLogSearch } from './logs/endpoint.ts'
@@ -83,12 +85,12 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const restartGuard = createRestartGuard()
   const loadedImages = openLoadedImages({ ...machineOptions, events, logArchive, restartGuard })
   const { informer: records, checkRollback, noteEarlyErasure } = copies
-  const { usage, load, traffic } = createMeters(options, manager, identities, copies)
+  const { usage, load, ...proxy } = createMeters(options, manager, identities, copies)
   const stateCopies = await openStateCopies({ ...machineOptions, records, checkRollback, noteEarlyErasure })
   const endpoint = await openEndpoint(options, manager, events, {
     load,
     usage,
-    traffic,
+    ...proxy,
     searchLogs: createLogSearch({ machineName: name, archive: logArchive, identities, runtime: () => manager }),
     upgrades: new Map([...createVolumeStreams(options, uploads), ...createImageSessions(loadedImages, restartGuard)]),
     checkRestart: stateCopies.checkRestart,
@@ -125,8 +127,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     return exclusive.renewed(sentAtUs)
   }
   const beat = heartbeat({ ...machineOptions, leaseDurationMs, reboots, onRenewed, onOutcome: membership.observe })
-  const onState = reportTo(manager, 'ingress', register)
-  const ingress = ingressRunnable({ ...machineOptions, network, events, traffic, onState })
+  const ingress = ingressRunnable({ ...machineOptions, network, events, ...proxy, ...proxyReports(manager, register) })
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers, loadedImages]
   const stores = [copies, stateCopies, identities, logArchive]
   const { dockerDirectories } = pressure
@@ -155,9 +156,19 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   }
 }
 
+function proxyReports(
+  manager: SubsystemState,
+  register: Registration,
+): Pick<IngressOptions, 'onState' | 'onFailedBackends'> {
+  return {
+    onState: reportTo(manager, 'ingress', register),
+    onFailedBackends: reportTo(manager, 'failedBackends', register),
+  }
+}
+
 type EndpointParts = Pick<
   Parameters<typeof serveAgent>[0],
-  'load' | 'usage' | 'traffic' | 'searchLogs' | 'upgrades' | 'checkRestart' | 'signal'
+  'load' | 'usage' | 'traffic' | 'backends' | 'searchLogs' | 'upgrades' | 'checkRestart' | 'signal'
 >
 
 async function openEndpoint(
@@ -186,12 +197,17 @@ function createMeters(
   subsystems: SubsystemState,
   identities: PodIdentities,
   copies: DataCopies,
-): { readonly usage: UsageRecorder; readonly load: MachineStats; readonly traffic: Traffic } {
+): {
+  readonly usage: UsageRecorder
+  readonly load: MachineStats
+  readonly traffic: Traffic
+  readonly backends: BackendMonitor
+} {
   const listCopies = copies.informer.list
   const usage = new UsageRecorder({ client, machineName, dataDir, identities, subsystems, listCopies, log })
   const load = createMachineStats({ machineName, driver, pods: () => subsystems.pods, dataDir, usage })
   // Without an endpoint, no server can collect the history, and the recorder does not run.
-  return { usage, load, traffic: new Traffic(dataDir, serve && usage.requests) }
+  return { usage, load, traffic: new Traffic(dataDir, serve && usage.requests), backends: new BackendMonitor() }
 }
 
 function createWorkloads({ driver }: AgentOptions, manager: SubsystemState): Workloads {

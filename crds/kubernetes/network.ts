@@ -151,7 +151,10 @@ export const Ingress = defineBuiltIn({
   shortNames: ['ing'],
   scope: 'Namespaced',
   status: true,
-  subresources: [{ name: 'log', group: 'networking.k8s.io', version: 'v1', kind: 'Ingress', verbs: ['get'] }],
+  subresources: [
+    { name: 'check', group: 'networking.k8s.io', version: 'v1', kind: 'Ingress', verbs: ['get'] },
+    { name: 'log', group: 'networking.k8s.io', version: 'v1', kind: 'Ingress', verbs: ['get'] },
+  ],
   description: 'Rules for routing external HTTP requests to Services.',
   fields: {
     spec: z

@@ -46,6 +46,9 @@ export const RESTART_POLICIES = 'RestartPolicies'
 /** Keeps deleted directories for an undo period, and reports them also without their PersistentVolume. */
 export const UNDO_PERIODS = 'UndoPeriods'
 
+/** Reports `status.failedBackends`, and checks the endpoints of an Ingress on request. */
+export const BACKEND_CHECKS = 'BackendChecks'
+
 /** The features of this release's agent. */
 export const AGENT_FEATURES: readonly string[] = [
   DOCKER_ANNOTATIONS,
@@ -63,6 +66,7 @@ export const AGENT_FEATURES: readonly string[] = [
   NAMESPACE_IMAGES,
   DATA_COPY_REPORTS,
   UNDO_PERIODS,
+  BACKEND_CHECKS,
 ]
 
 export const AgentFeatures = z.strictObject({

@@ -4,6 +4,7 @@ import { defineKind, type ObjectOf } from '../kind/kind.ts'
 import { Conditions, Quantity, Taint } from '../kind/metadata.ts'
 import { AgentFeatures } from './agent-features.ts'
 import { checkDrainRequest, DrainRequest, DrainStatus, dropCanceledRequest } from './drain-fields.ts'
+import { FailedBackend } from './failed-backends.ts'
 import { Isolation, PeerLink } from './isolation.ts'
 import { LastReboot } from './last-reboot.ts'
 import { LeftBehindData } from './left-behind-data.ts'
@@ -193,6 +194,10 @@ export const Machine = defineKind({
         portConflicts: PortConflicts.optional().describe(
           'Ports of LoadBalancer Services that a process or pod of the machine already uses.',
         ),
+        failedBackends: z
+          .array(FailedBackend)
+          .optional()
+          .describe("Ready endpoints to which the machine's ingress proxy cannot connect. At most 40 are listed."),
         loadedImages: z
           .array(z.string())
           .optional()

@@ -5,6 +5,7 @@ import { selects } from '../../crds/kind/label-selector.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { NetworkPolicy } from '../../crds/kubernetes/network.ts'
 import { contains, parseEnclosingRange } from '../../crds/subnet/ipv4-range.ts'
+import { servingPorts } from '../workloads/pod-state.ts'
 
 export type Policy = ObjectOf<typeof NetworkPolicy>
 
@@ -18,20 +19,31 @@ export function selectIngressPolicies(
   )
 }
 
-interface TargetPort {
+export interface TargetPort {
   readonly port: number
   readonly protocol: string
   /** The pod's named ports. */
   readonly names: readonly { readonly name?: string | undefined; readonly port: number }[]
 }
 
-/** Whether the policies deny all traffic to the port. */
-export function deniesAllIngress(policies: readonly Readonly<Policy>[], targetPort: TargetPort): boolean {
-  const rules = policies.flatMap(({ spec }) => spec?.ingress ?? [])
-  return policies.length > 0 && !rules.some(({ ports = [] }) => ports.length === 0 || ports.some(opens(targetPort)))
+export function toTargetPort({ port, protocol }: Omit<TargetPort, 'names'>, pod: Readonly<Pod>): TargetPort {
+  return { port, protocol, names: servingPorts(pod).map(({ name, containerPort }) => ({ name, port: containerPort })) }
 }
 
-type PolicyPort = NonNullable<NonNullable<NonNullable<Policy['spec']>['ingress']>[number]['ports']>[number]
+type IngressRule = NonNullable<NonNullable<Policy['spec']>['ingress']>[number]
+
+/** The ingress rules that open the port to some client. */
+export function listOpeningRules(policies: readonly Readonly<Policy>[], targetPort: TargetPort): IngressRule[] {
+  const rules = policies.flatMap(({ spec }) => spec?.ingress ?? [])
+  return rules.filter(({ ports = [] }) => ports.length === 0 || ports.some(opens(targetPort)))
+}
+
+/** Whether the policies deny all traffic to the port. */
+export function deniesAllIngress(policies: readonly Readonly<Policy>[], targetPort: TargetPort): boolean {
+  return policies.length > 0 && listOpeningRules(policies, targetPort).length === 0
+}
+
+type PolicyPort = NonNullable<IngressRule['ports']>[number]
 
 function opens({ port, protocol, names }: TargetPort) {
   return ({ port: first, endPort, protocol: own = 'TCP' }: PolicyPort): boolean => {

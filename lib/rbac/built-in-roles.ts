@@ -99,6 +99,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(READ, FLOTILLA, ...withStatus('dnsnames', 'loadedimages', 'restoretests', 'upgrades')),
     rule(READ, '', 'nodes', 'nodes/status'),
     rule(READ, 'networking.k8s.io', 'ingresses/log'),
+    rule(['get'], 'networking.k8s.io', 'ingresses/check'),
     rule(['get'], '', 'namespaces/images'),
     // The same Events as in the core group, the only one that Kubernetes' `view` role covers.
     rule(READ, 'events.k8s.io', 'events'),

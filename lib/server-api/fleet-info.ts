@@ -39,6 +39,8 @@ export const SERVER_FEATURES = [
   'Timeline',
   // `persistentvolumeclaims/NAME/files`.
   'ClaimFiles',
+  // `ingresses/NAME/check`, and the annotation that admits the proxies to isolated pods.
+  'IngressChecks',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

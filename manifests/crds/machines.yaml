@@ -538,6 +538,45 @@ spec:
                       - port
                       - protocol
                       - holder
+                failedBackends:
+                  description: Ready endpoints to which the machine's ingress proxy cannot connect. At most 40 are listed.
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      service:
+                        type: string
+                        description: Namespace and name of the Service, as NAMESPACE/NAME.
+                      portName:
+                        type: string
+                        description: Name of the Service's port. Empty if it has none.
+                      address:
+                        type: string
+                        description: Address of the endpoint, as listed in its EndpointSlice.
+                      port:
+                        type: integer
+                        description: TCP port of the endpoint.
+                        format: int64
+                      answer:
+                        type: string
+                        enum:
+                          - refused
+                          - silent
+                        description: Whether connections are refused or get no response.
+                      isLast:
+                        type: boolean
+                        description: True if the proxy reaches no other endpoint of that port of the Service.
+                      since:
+                        type: string
+                        description: Time of the first failed connection.
+                    required:
+                      - service
+                      - portName
+                      - address
+                      - port
+                      - answer
+                      - isLast
+                      - since
                 loadedImages:
                   description: IDs of the LoadedImages that the machine stores and can send to others.
                   type: array

@@ -19,6 +19,7 @@ export function ingressRunnable(options: IngressOptions): Runnable {
     const sync = async (): Promise<Result> => {
       if (!hasLeftovers && ingresses.list().length === 0) {
         options.onState(null)
+        options.onFailedBackends([])
         return DONE
       }
       const { serveIngresses } = await import('./reconciler.ts')

@@ -25,9 +25,10 @@ import { createProblemReporter } from '../../lib/ingress/report.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createLogReader } from './access-log.ts'
+import { listBackendGroups } from './backend-targets.ts'
 import { createFirewallMonitor } from './firewall/monitor.ts'
 import { requireNoLoadBalancer } from './load-balancers.ts'
-import { planProxy } from './plan.ts'
+import { type PlanInput, type ProxyPlan, planProxy } from './plan.ts'
 import { createPortGuard } from './ports.ts'
 import { createProxy, type IngressProxy } from './proxy.ts'
 import { createReachabilityMonitor } from './reachability.ts'
@@ -131,7 +132,7 @@ function failureState(error: unknown, isRunning: boolean): ProxyState {
 
 /** Starts its watches on first use, because the Ingresses may all belong to another controller. */
 function createRouteSync(
-  { client, machineName, dataDir, events, network, log }: IngressOptions,
+  { client, machineName, dataDir, events, network, backends, onFailedBackends, log }: IngressOptions,
   proxy: IngressProxy,
   onChange: () => void,
   signal: AbortSignal,
@@ -140,6 +141,7 @@ function createRouteSync(
   const unsubscribe = network.subscribe?.(onChange)
   signal.addEventListener('abort', () => unsubscribe?.(), { once: true })
   const reachability = createReachabilityMonitor(onChange, log, signal)
+  const monitoring = backends.run(onFailedBackends, signal)
   let sources: WatchedSources | undefined
   let patientUntilMs: number | undefined
   const apply = async (
@@ -157,7 +159,7 @@ function createRouteSync(
     patientUntilMs ??= nowMs + SECRETS_WAIT_MS
     if (nowMs < patientUntilMs && [...secrets].some((key) => !secret(key).isSynced)) return undefined
     patientUntilMs = 0
-    const plan = planProxy({
+    const input: PlanInput = {
       ingresses,
       sources,
       machineName,
@@ -168,7 +170,9 @@ function createRouteSync(
       frontProxies: readFrontProxies(builtIn),
       rejected: proxy.rejected,
       unreachable: reachability.unreachable,
-    })
+    }
+    const plan = planProxy(input)
+    backends.follow(listBackendGroups(input), machine.status?.failedBackends)
     reachability.follow(plan.endpoints)
     report([...ingresses.verdicts].map(([key, { ingress }]) => [ingress, plan.problems.get(key) ?? []]))
     const ports = createPortGuard(dataDir, machine)
@@ -176,11 +180,25 @@ function createRouteSync(
       requireNoLoadBalancer(allServices(), ingresses, machine)
       await ports.requireUnreserved()
     }
-    return proxy.apply(plan, { ...ports, requireUnreserved }, signal)
+    const delayMs = await proxy.apply(plan, { ...ports, requireUnreserved }, signal)
+    if (delayMs === undefined) backends.setLoaded(listGenerations(ingresses, plan))
+    return delayMs
   }
   const release = (): void => {
     sources?.follow(new Set(), new Set())
     reachability.follow(undefined)
+    backends.follow([])
+    backends.setLoaded(new Map())
   }
-  return { apply, release, ended: () => sources?.ended }
+  return { apply, release, ended: () => Promise.all([sources?.ended, monitoring]) }
+}
+
+/** By UID. Omits the Ingresses that HAProxy does not serve as written. */
+function listGenerations({ verdicts }: IngressPlan, { problems }: ProxyPlan): Map<string, number> {
+  const generations = new Map<string, number>()
+  for (const [key, { ingress, routes }] of verdicts) {
+    const isRejected = problems.get(key)?.some(({ reason }) => reason === 'RulesRejected')
+    if (routes.length > 0 && !isRejected) generations.set(ingress.metadata.uid ?? '', ingress.metadata.generation ?? 0)
+  }
+  return generations
 }

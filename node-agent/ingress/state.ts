@@ -1,10 +1,12 @@
 /** What the rest of the product knows about the machine's proxy. */
 
 import type { Logger } from 'pino'
+import type { FailedBackend } from '../../crds/machine/failed-backends.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import type { TunnelHosts } from '../network/names.ts'
 import type { ServiceNetwork } from '../network/service-overlap.ts'
+import type { BackendMonitor } from './backend-monitor.ts'
 import type { FleetAddresses } from './firewall/blocked-ports.ts'
 import type { Traffic } from './traffic.ts'
 
@@ -31,6 +33,8 @@ export interface IngressOptions {
   readonly isTemporary?: boolean
   readonly events: Pick<EventRecorder, 'record'>
   readonly traffic: Traffic
+  readonly backends: BackendMonitor
+  readonly onFailedBackends: (failures: readonly FailedBackend[]) => void
   /** Null if there is nothing to serve, or the machine is excluded. */
   readonly onState: (state: ProxyState | null) => void
   readonly log: Logger

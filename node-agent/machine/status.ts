@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { AUTHORITIES_ANNOTATION } from '../../crds/access/ca-rotation.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { isRecord } from '../../crds/kind/record.ts'
+import type { FailedBackend } from '../../crds/machine/failed-backends.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { DISK_CONDITIONS, findDockerFailure } from '../../crds/machine/machine-faults.ts'
 import { MACHINE_WARNINGS, type MachineWarning } from '../../crds/machine/machine-warnings.ts'
@@ -86,6 +87,8 @@ export interface MachineFacts {
   readonly listens?: Status['listens']
   /** Undefined until the Services are known. */
   readonly portConflicts?: readonly PortConflict[] | undefined
+  /** Undefined until the Ingresses are known. */
+  readonly failedBackends?: readonly FailedBackend[] | undefined
   /** The IDs of the loaded images on the machine. */
   readonly loadedImages?: readonly string[]
   readonly preparedTemplates?: readonly string[]
@@ -124,6 +127,7 @@ export function statusChange(
     ...(seen.listens && { listens: seen.listens }),
     ...buildOptionalList('allowedUnsafeSysctls', before, seen),
     ...buildOptionalList('portConflicts', before, seen),
+    ...buildOptionalList('failedBackends', before, seen),
     ...buildOptionalList('loadedImages', before, seen),
     ...buildOptionalList('preparedTemplates', before, seen),
     ...buildOptionalList('containerFiles', before, seen),
@@ -155,6 +159,7 @@ function buildOptionalList(
   field:
     | 'allowedUnsafeSysctls'
     | 'portConflicts'
+    | 'failedBackends'
     | 'loadedImages'
     | 'preparedTemplates'
     | 'containerFiles'

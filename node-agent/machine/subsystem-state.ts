@@ -23,6 +23,7 @@ export interface SubsystemState {
   dns: DnsState | undefined
   serverOutage?: MachineFacts['serverOutage']
   ingress?: MachineFacts['ingress']
+  failedBackends?: MachineFacts['failedBackends']
   failingLoops?: MachineFacts['failingLoops']
   portConflicts?: MachineFacts['portConflicts']
   containerFiles?: Pick<MachineFacts, 'containerFiles' | 'leftBehindData'>

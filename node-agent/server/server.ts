@@ -23,6 +23,7 @@ import { splitUrl, withoutQuery } from '../../lib/http/query.ts'
 import { closeOnCertificateExpiry, isPeerCertificateExpired, listenError } from '../../lib/http/serve.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { type BackendMonitor, parseCheckPath } from '../ingress/backend-monitor.ts'
 import type { Traffic } from '../ingress/traffic.ts'
 import type { LogSearchHandler } from '../logs/endpoint.ts'
 import type { MachineTls, Renewal } from '../machine/certificate.ts'
@@ -62,6 +63,7 @@ interface ServeOptions extends ServeSettings {
   readonly load: MachineStats
   readonly usage?: Pick<UsageRecorder, 'export'>
   readonly traffic?: Traffic
+  readonly backends?: Pick<BackendMonitor, 'check'>
   readonly searchLogs?: LogSearchHandler
   /** The pods as of the last Docker query. Default: none. */
   readonly pods?: () => readonly ObservedPod[]
@@ -175,6 +177,7 @@ async function route(
     load,
     usage,
     traffic,
+    backends,
     pods,
     searchLogs,
     access,
@@ -196,6 +199,8 @@ async function route(
     return sendJson(response, await usage.export(Number(url.searchParams.get('hour'))))
   if (url.pathname === STATS_HISTORY) return sendJson(response, historyFor(load, url.searchParams))
   if (url.pathname === LOG_SEARCH_PATH && searchLogs) return searchLogs(url.searchParams, response, signal)
+  const checkedIngress = parseCheckPath(url.pathname)
+  if (checkedIngress && backends) return sendJson(response, await backends.check(checkedIngress))
   const log = containers.logHandler(url) ?? (traffic && ingressLogHandler(traffic, url))
   const handle: Handler | Refusal = log
     ? ({ response, signal }) => log(response, signal)

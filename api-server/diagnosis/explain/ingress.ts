@@ -26,6 +26,7 @@ import { FIREWALL_BLOCKED, isExcluded } from '../../../lib/ingress/machines.ts'
 import { type IngressVerdict, planIngresses, type Route } from '../../../lib/ingress/plan.ts'
 import { readUsers } from '../../../lib/ingress/secrets.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
+import type { ProxyFinding } from './proxy-failures.ts'
 
 export interface Routing {
   /** Of all namespaces in which the caller may list them. */
@@ -38,6 +39,8 @@ export interface Backend {
   readonly service: Readonly<Service> | undefined
   /** Undefined if the Service is missing, or the user may not read what it selects. */
   readonly explanation: Explanation | undefined
+  /** Why proxies cannot connect to its endpoints, by the name of the port. */
+  readonly reports?: ReadonlyMap<string, readonly ProxyFinding[]> | undefined
 }
 
 export interface IngressSnapshot extends Routing {
@@ -252,7 +255,7 @@ function checkRoute(
   const route = pathType === 'Default' ? `${host || '*'} (default backend)` : `${host || '*'}${path}`
   if (redirect) return [{ tone: 'good', description: `${route} redirects to ${redirect.location}` }]
   if (backend === undefined) return [{ tone: 'bad', description: `${route} has no Service` }]
-  const { service, explanation, isHidden } = backends.get(backend.name) ?? {}
+  const { service, explanation, reports, isHidden } = backends.get(backend.name) ?? {}
   if (isHidden)
     return [{ tone: 'good', description: `${route} goes to service/${backend.name}, which you may not read` }]
   const resolved = resolvePort(service, backend)
@@ -261,6 +264,15 @@ function checkRoute(
     return [{ tone: 'bad', reason, description: `${route}: ${message}`, next: `kubectl get services -n ${namespace}` }]
   }
   const subject = `${route} goes to service/${backend.name} port ${backend.port}`
+  const reported = reports?.get(resolved.port.name ?? '') ?? []
+  if (reported.length > 0) {
+    const isTotal = reported.some((finding) => finding.isTotal)
+    const description = `${subject}, which ${isTotal ? 'no proxy reaches' : 'the proxies reach only in part'}`
+    const details = reported.map(
+      ({ description, next }): Finding => ({ tone: 'warn', description: `  ${description}`, next }),
+    )
+    return [{ tone: isTotal ? 'bad' : 'warn', description }, ...details]
+  }
   if (explanation === undefined) return [{ tone: 'good', description: `${subject}; you may not inspect its endpoints` }]
   const tone = explanation.tone === 'good' || explanation.tone === 'bad' ? explanation.tone : 'warn'
   const description = `${subject}, which ${explanation.verdict}`

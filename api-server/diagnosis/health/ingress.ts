@@ -5,11 +5,13 @@ import * as network from '../../../crds/kubernetes/network.ts'
 import { FORBIDDEN, readCachedCertificate } from '../../../lib/diagnosis/certificate.ts'
 import type { Assessment, Explanation, Extent, Notice } from '../../../lib/diagnosis/report.ts'
 import { isIssuedByFlotilla } from '../../../lib/ingress/acme.ts'
+import { resolvePort } from '../../../lib/ingress/backends.ts'
 import type { Ingress, IngressClass } from '../../../lib/ingress/class.ts'
 import type { IngressVerdict } from '../../../lib/ingress/plan.ts'
 import { describeExpiry, needsReplacement } from '../../../lib/pki/expiry.ts'
 import { type Backend, computeVerdicts, explainIngress, NO_ADDRESS, type Routing } from '../explain/ingress.ts'
 import type { View } from '../view.ts'
+import { judgeProxyReports, type ProxyVerdict } from './proxy-failures.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
@@ -49,11 +51,15 @@ export async function assessIngress(ingress: Ingress, view: View): Promise<Asses
     view.canGet(Secret, namespace, name) ? view.get<Secret>(Secret, namespace, name) : FORBIDDEN
   const backends = new Map<string, Backend>()
   const services: Assessment[] = []
+  const connections: HealthResult[] = []
   for (const name of new Set(verdict.routes.flatMap(({ backend }) => backend?.name ?? []))) {
     const service = view.get<Service>(Service, namespace, name)
     const explanation = service && (await assessBackends(service, view))
     if (explanation) services.push(explanation)
-    backends.set(name, { service, explanation, isHidden: !view.canGet(Service, namespace, name) })
+    // The failure of a Service explains whatever the proxies report about it.
+    const reports = service && explanation?.health !== 'failed' ? await judgePorts(verdict, service, view) : undefined
+    for (const ofPort of reports?.values() ?? []) connections.push(...ofPort.map(({ result }) => result))
+    backends.set(name, { service, explanation, reports, isHidden: !view.canGet(Service, namespace, name) })
   }
   const { failure, ...explanation } = explainIngress({
     ...readRouting(view),
@@ -71,13 +77,30 @@ export async function assessIngress(ingress: Ingress, view: View): Promise<Asses
   const own = failure?.reason
     ? afterGrace(failed(ingress, failure.reason, failure.description, details), graceMs, view)
     : HEALTHY
-  const parts = failure?.reason === NO_ADDRESS ? [...services, own] : [own, ...services]
+  const parts = failure?.reason === NO_ADDRESS ? [...services, own] : [own, ...services, ...connections]
   const result = firstFailure(parts) ?? (isAnyProgressing(parts) ? PROGRESSING : HEALTHY)
   const probes = services.flatMap((service) => service.probes ?? [])
   return {
     ...toAssessment(ingress, explanation, { ...result, ...judgeRoutes(explanation, parts), affected: undefined }),
     probes: probes[0] && { ...probes[0], endpoints: probes.flatMap(({ endpoints }) => endpoints) },
   }
+}
+
+/** What the proxies report about each port of the Service that the Ingress uses, by the port's name. */
+async function judgePorts(
+  { ingress, routes }: IngressVerdict,
+  service: Readonly<Service>,
+  view: View,
+): Promise<Map<string, ProxyVerdict[]>> {
+  const reports = new Map<string, ProxyVerdict[]>()
+  for (const { backend, redirect } of routes) {
+    if (redirect || backend?.name !== service.metadata.name) continue
+    const resolved = resolvePort(service, backend)
+    const portName = 'port' in resolved ? (resolved.port.name ?? '') : undefined
+    if (portName !== undefined && !reports.has(portName))
+      reports.set(portName, await judgeProxyReports(service, view, { ingress, portName }))
+  }
+  return reports
 }
 
 /** A certificate that was not renewed costs no request until it expires. */

@@ -20,7 +20,13 @@ import {
 import { isIsolated } from '../../../crds/machine/network-isolation.ts'
 import { contains, parseRange } from '../../../crds/subnet/ipv4-range.ts'
 import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
-import { deniesAllIngress, type Policy, selectIngressPolicies } from '../../../lib/diagnosis/network-policy.ts'
+import {
+  deniesAllIngress,
+  type Policy,
+  selectIngressPolicies,
+  toTargetPort,
+} from '../../../lib/diagnosis/network-policy.ts'
+import { describeSources } from '../../../lib/diagnosis/policy-sources.ts'
 import {
   type Assessment,
   type Explanation,
@@ -28,7 +34,7 @@ import {
   type ReadyEndpoint,
 } from '../../../lib/diagnosis/report.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { isTerminal, servingPorts } from '../../../lib/workloads/pod-state.ts'
+import { isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { selectsPrimary } from '../../../lib/workloads/primary-service.ts'
 import { ENDPOINTS_PENDING, explainService, type ServiceSnapshot, selectEndpointsToProbe } from '../explain/service.ts'
 import { byLabel, byService, byTemplateLabel } from '../indexers.ts'
@@ -38,6 +44,7 @@ import { matchesNoMachine, noMatchingMachine } from './daemon-set.ts'
 import { withPortConflicts } from './load-balancer.ts'
 import { type CheckedEndpoint, findBrokenEndpoints, hasSelector, traceManualOutage } from './manual-endpoints.ts'
 import { checkPod } from './pod.ts'
+import { judgeProxyReports } from './proxy-failures.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
@@ -73,12 +80,39 @@ export async function isServing(service: Readonly<Service>, view: View): Promise
   const [kind, name = ''] = endpoint?.target.split('/') ?? []
   const pod = kind === 'pod' ? view.get<Pod>(Pod, metadata.namespace, name) : undefined
   if (endpoint === undefined || pod === undefined) return true
-  const names = servingPorts(pod).map((port) => ({ ...port, port: port.containerPort }))
-  return !deniesAllIngress(selectIngressPolicies(policies, pod.metadata.labels ?? {}), { ...endpoint, names })
+  return !deniesAllIngress(selectIngressPolicies(policies, pod.metadata.labels ?? {}), toTargetPort(endpoint, pod))
 }
 
 export async function assessService(service: Readonly<Service>, view: View): Promise<Assessment> {
-  return withPortConflicts(await assessBackends(service, view), service, view)
+  const assessment = withPortConflicts(await assessBackends(service, view), service, view)
+  return view.query ? await withClientDetails(assessment, service, view) : assessment
+}
+
+/** Adds which clients the policies admit, and what the proxies report. A proxy's failure is a problem of the Ingress. */
+async function withClientDetails(assessment: Assessment, service: Readonly<Service>, view: View): Promise<Assessment> {
+  if (assessment.tone === 'bad') return assessment
+  const { namespace } = service.metadata
+  const policies = view.list<Policy>(NetworkPolicy, namespace)
+  const slices = await view.listGroup<EndpointSlice>(EndpointSlice, byService, keyOf(service))
+  const sources = listReadyEndpoints(slices)
+    .slice(0, MAX_PROBED)
+    .flatMap((endpoint) => {
+      const [kind, name = ''] = endpoint.target.split('/')
+      const pod = kind === 'pod' ? view.get<Pod>(Pod, namespace, name) : undefined
+      if (pod === undefined || pod.spec.hostNetwork) return []
+      return (
+        describeSources(selectIngressPolicies(policies, pod.metadata.labels ?? {}), toTargetPort(endpoint, pod)) ?? []
+      )
+    })
+  const verdicts = await judgeProxyReports(service, view)
+  const reported = verdicts.map(({ description }) => description)
+  const unmentioned = [...new Set(sources)].filter((line) => !reported.some((other) => other.endsWith(line)))
+  return {
+    ...assessment,
+    tone: verdicts.length > 0 ? 'warn' : assessment.tone,
+    because: [...reported, ...assessment.because, ...unmentioned],
+    next: [...verdicts.map(({ next }) => next), ...assessment.next],
+  }
 }
 
 /** Ignores the Service's external ports, which an Ingress does not use. */

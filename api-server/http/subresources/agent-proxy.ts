@@ -1,7 +1,7 @@
 /**
  * Proxies to a machine's agent over mTLS: `units/NAME/{log,status-text,exec,action}`,
  * `machines/NAME/{log,exec,images}`, `volumetransfers/NAME/{data,import}`, `persistentvolumeclaims/NAME/{export,files}`,
- * `loadedimages/NAME/archive`, `ingresses/NAME/log` and `pods/NAME/{log,exec,attach,portforward}`.
+ * `loadedimages/NAME/archive`, `ingresses/NAME/{check,log}` and `pods/NAME/{log,exec,attach,portforward}`.
  * Bytes are copied without parsing, so the sockets provide backpressure and half-close. The exception is a load at
  * `namespaces/NAME/images`, whose archive the server checks.
  */
@@ -25,11 +25,10 @@ import { IMAGES_CONTENT, MOVE_SOURCE_PATH, sourceQuery } from '../../../lib/agen
 import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery } from '../../../lib/agent-api/tunnel.ts'
 import { FILES_SUBRESOURCE } from '../../../lib/agent-api/volume-files.ts'
 import { EXPORT_SUBRESOURCE } from '../../../lib/agent-api/volume-streams.ts'
-import { findCondition } from '../../../lib/controller/conditions.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { readResponseBody, readTruncatedText } from '../../../lib/http/response-body.ts'
 import { pipeUntilClosed } from '../../../lib/http/splice.ts'
-import { INGRESS_READY } from '../../../lib/ingress/class.ts'
+import { CHECK_SUBRESOURCE } from '../../../lib/ingress/route-check.ts'
 import { MACHINE_NOT_READY } from '../../../lib/logs/api.ts'
 import { IMAGES_SUBRESOURCE } from '../../../lib/server-api/namespace-images.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
@@ -41,7 +40,6 @@ import type { ReverseTunnels } from '../../backends/reverse-tunnels.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { badRequest, methodNotAllowed, type Status, StatusError, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
-import { createRelatedLookup } from '../../registry/related-objects.ts'
 import { CACHE_CONTROL } from '../reply.ts'
 import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
 import {
@@ -55,6 +53,7 @@ import {
 import { routeImagePull } from './image-pull.ts'
 import { resolveImageSource } from './image-source.ts'
 import { acceptImageUpload } from './image-upload.ts'
+import { sendIngressCheck, sendIngressMachines } from './ingress-proxies.ts'
 import { sendLogOverSocket } from './log-socket.ts'
 import { sendMoveImages } from './move-images.ts'
 import { agentTooOld, resolveMoveSource } from './move-source.ts'
@@ -101,7 +100,7 @@ const UPGRADE = 'upgrade'
 /** The proxied subresources of each kind, with their methods. */
 const STREAMS = new Map<Kind, ReadonlyMap<string, string>>([
   [Machine, streams({ log: 'GET', exec: 'GET', images: UPGRADE })],
-  [Ingress, streams({ log: 'GET' })],
+  [Ingress, streams({ log: 'GET', [CHECK_SUBRESOURCE]: 'GET' })],
   [Unit, streams({ log: 'GET', exec: 'GET', 'status-text': 'GET', action: 'POST' })],
   [Pod, streams({ log: 'GET', exec: UPGRADE, attach: UPGRADE, portforward: UPGRADE })],
   [Namespace, streams({ [IMAGES_SUBRESOURCE]: UPGRADE })],
@@ -137,6 +136,7 @@ export function createAgentProxy(
       throw isUnknownPath(error) ? agentTooOld(machine) : error
     })
   }
+  const getJson = createJsonGetter(dial)
   return {
     tunnel: async ({ machine, ...target }, signal) => {
       const headers = { connection: 'Upgrade', upgrade: TUNNEL_PROTOCOL }
@@ -154,6 +154,7 @@ export function createAgentProxy(
       const { headers, ...reach } = routeOf(registry, target, query)
       if (methodOf(target) === UPGRADE) throw badRequest('Upgrade request required')
       if (method !== methodOf(target)) throw methodNotAllowed()
+      if (target.subresource === CHECK_SUBRESOURCE) return sendIngressCheck(registry, target, getJson, reply)
       if (reach.machine === '') return sendIngressMachines(registry, reply)
       const headersWithUser = { ...headers, 'flotilla-user': encodeURIComponent(user) }
       const outgoing = dial({ ...reach, method, headers: headersWithUser }, query)
@@ -161,10 +162,7 @@ export function createAgentProxy(
         ? forwardLog(registry, reach.machine, outgoing, reply)
         : forward(outgoing, reply)
     },
-    getJson: (machine, path, timeoutMs, stop) =>
-      withDeadline(stop, timeoutMs, async (signal) =>
-        JSON.parse(await readTextResponse(dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY), signal)),
-      ),
+    getJson,
     readLog: (target, query, signal) =>
       readTextResponse(dial({ ...routeOf(registry, target, query), method: 'GET' }, query), signal),
     open: (machine, path) => dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY),
@@ -206,6 +204,13 @@ export function createAgentProxy(
   }
 }
 
+function createJsonGetter(dial: ReturnType<typeof createDialer>): AgentProxy['getJson'] {
+  return (machine, path, timeoutMs, stop) =>
+    withDeadline(stop, timeoutMs, async (signal) =>
+      JSON.parse(await readTextResponse(dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY), signal)),
+    )
+}
+
 function methodOf({ kind, subresource = '' }: ResourceRequest): string | undefined {
   return STREAMS.get(kind)?.get(subresource)
 }
@@ -244,14 +249,6 @@ function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchPa
   const path = verb === 'exec' ? '/exec' : `/units/${encodeURIComponent(unitName)}/${verb}`
   const headers = { 'flotilla-unit': encodeURIComponent(name), 'flotilla-unit-uid': unit.metadata.uid ?? '' }
   return { machine, path, headers }
-}
-
-/** Answers for the log of an Ingress if no machine is named, because its readers may not be allowed to list Machines. */
-async function sendIngressMachines(registry: Registry, reply: FastifyReply): Promise<void> {
-  const machines = (createRelatedLookup(registry, undefined).list(Machine) as MachineObject[])
-    .filter(({ status }) => findCondition(status?.conditions, INGRESS_READY)?.status === 'True')
-    .map(({ metadata }) => metadata.name)
-  await reply.header('cache-control', CACHE_CONTROL).send({ machines })
 }
 
 function unscheduledMessage(unit: ApiObject): string {

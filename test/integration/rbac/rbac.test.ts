@@ -23,6 +23,7 @@ const MEANT: readonly (readonly [part: Part, question: RegExp, why: string])[] =
   ['subjectReviews', /^overseer: get nodes$/, 'permission to read machines also covers nodes'],
   ['ruleReviews', /in team: events\.events\.k8s\.io$/, 'events are the same ones in both groups'],
   ['ruleReviews', /in team: ingresses\/log\.networking\.k8s\.io$/, 'an Ingress has an access log'],
+  ['ruleReviews', /in team: ingresses\/check\.networking\.k8s\.io$/, 'the proxies check an Ingress on request'],
   [
     'ruleReviews',
     /^(?:edit|admin) in team: persistentvolumeclaims\/(?:export|files)$/,

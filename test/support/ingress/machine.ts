@@ -10,6 +10,7 @@ import { connect } from '../../../lib/client/client.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { INGRESS_READY } from '../../../lib/ingress/class.ts'
+import { BackendMonitor } from '../../../node-agent/ingress/backend-monitor.ts'
 import { ingressRunnable } from '../../../node-agent/ingress/index.ts'
 import type { ProxyState } from '../../../node-agent/ingress/state.ts'
 import { Traffic } from '../../../node-agent/ingress/traffic.ts'
@@ -47,6 +48,8 @@ const ingress = ingressRunnable({
   dataDir,
   events,
   traffic,
+  backends: new BackendMonitor(),
+  onFailedBackends: () => {},
   onState,
   log,
 })
