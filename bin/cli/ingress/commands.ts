@@ -29,6 +29,8 @@ function addExpose(program: Command, io: Io): void {
     .option('--tls-secret <name>', 'serve HTTPS with the certificate in this Secret')
     .option('--no-tls', 'serve only HTTP, even if automatic certificates are enabled')
     .option('--dry-run', 'validate the objects without changing anything')
+    .option('--no-wait', 'return without checking that every proxy serves it')
+    .option('--timeout <duration>', 'how long to wait for the proxies; 0 means no limit', '1m')
     .addOption(new Option('-o, --output <format>', 'print the objects instead of the URL').choices(['yaml', 'json']))
     .action((object, options) =>
       runClient(io, options, async (session) => (await import('./expose.ts')).expose(session, object, options)),

@@ -1,5 +1,6 @@
 /** `flotilla expose`: creates the Service and Ingress that publish a unit, a workload or a Compose service. */
 
+import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { selects } from '../../../crds/kind/label-selector.ts'
 import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
@@ -24,6 +25,7 @@ import { applyObject } from '../../../lib/manifests/apply-object.ts'
 import { readObject, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { asUnit, unitNameOf } from '../units/units.ts'
+import { checkExposure } from './expose-check.ts'
 import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, type Workload, workloadTarget } from './expose-target.ts'
 import { findObject, type Routing, readRouting } from './objects.ts'
 import {
@@ -47,6 +49,9 @@ export interface ExposeOptions {
   readonly tls: boolean
   readonly tlsSecret?: string
   readonly dryRun?: boolean
+  /** False with `--no-wait`. */
+  readonly wait: boolean
+  readonly timeout: string
   readonly output?: 'yaml' | 'json'
 }
 
@@ -60,21 +65,22 @@ const WORKLOAD_WORDS: readonly (readonly [RegExp, ResourceType])[] = [
 export async function expose(session: Session, word: string, options: ExposeOptions): Promise<void> {
   const { out } = session
   const hosts = checkOptions(options)
+  const timeoutMs = parseTimeoutMs(options.timeout)
   const target = await readTarget(session, word, options)
   const { namespace, reference, selector, port, changedUnit } = target
   const name = options.name ?? chooseName(target)
   const routing = await readRouting(session, namespace)
   const tls = chooseTls({ namespace, name, hosts }, { isWanted: options.tls, secretName: options.tlsSecret }, routing)
   const marks = { annotations: { [EXPOSES]: reference } }
-  const route: Route = { namespace, name, hosts, path: options.path, tls, selector, port, marks }
+  const isComposeService = isComposeObject({ metadata: target })
+  const admitsProxies = !isComposeService && !reference.startsWith('unit/')
+  const route: Route = { namespace, name, hosts, path: options.path, tls, selector, port, marks, admitsProxies }
   checkExistingIngress(route, target, routing)
   const reusedPort = findReusablePort(await findObject<Service>(session, SERVICES, name, namespace), target)
   const ingress = buildIngress(route, reusedPort)
   checkRouteIsServed(ingress, routing, reference)
   const objects: [ResourceType, ApiObject][] = [[INGRESSES, ingress]]
-  // The policies of other pods are the user's own decision, and are left alone.
-  if (isComposeObject({ metadata: target }))
-    objects.unshift([NETWORK_POLICIES, await planPolicy(session, route, target)])
+  if (isComposeService) objects.unshift([NETWORK_POLICIES, await planPolicy(session, route, target)])
   if (reusedPort === undefined) objects.unshift([SERVICES, buildRouteService(route)])
 
   // A dry run comes first, so that a rejected object leaves nothing half done.
@@ -83,15 +89,18 @@ export async function expose(session: Session, word: string, options: ExposeOpti
   if (conflict !== undefined) throw new Error(`cannot expose ${reference}: ${conflict}`)
   const { lines, warnings } = options.dryRun ? checked : await write(session, changedUnit, objects, false)
   for (const warning of new Set(warnings)) out.note(`Warning: ${warning}`)
+  const check = async (): Promise<void> => {
+    if (options.wait && !options.dryRun) await checkExposure(session, name, target, timeoutMs)
+  }
   if (options.output !== undefined) {
     const all = [...(changedUnit ? [manifestOf(changedUnit)] : []), ...objects.map(([, object]) => object)]
-    return await out.write(renderObjects(all, options.output, true))
+    await out.write(renderObjects(all, options.output, true))
+    return await check()
   }
   for (const line of lines) await out.line(options.dryRun ? `${line} (server dry run)` : line)
+  await check()
   for (const host of hosts) await out.line(`${tls?.isExpected ? 'https' : 'http'}://${host}${route.path}`)
   if (options.dryRun) return
-  // No status reports which routes a proxy has loaded, so there is nothing to wait for.
-  out.note('The machines may need a few seconds to serve a new route.')
   out.note(`To check the route and certificate, run: flotilla why ingress/${namespace}/${name}`)
 }
 

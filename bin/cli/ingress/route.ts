@@ -1,6 +1,7 @@
 /** The objects that publish a port on host names, for `flotilla expose` and for Compose projects. Pure. */
 import { isIP } from 'node:net'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { ADMIT_PROXIES } from '../../../crds/kubernetes/namespace-isolation.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { readAcmeSettings } from '../../../lib/acme/settings.ts'
 import { isOrderable, readZones } from '../../../lib/acme/zones.ts'
@@ -22,6 +23,8 @@ export interface Route {
   readonly selector: Labels
   /** On which the pods or units listen. */
   readonly port: number
+  /** Asks the controllers to admit the proxies, whenever a NetworkPolicy isolates the pods. */
+  readonly admitsProxies?: boolean
   /** Identify the objects' owner. */
   readonly marks: { readonly labels?: Labels; readonly annotations?: Labels }
 }
@@ -84,9 +87,14 @@ export function buildRouteService({ namespace, name, marks, selector, port }: Ro
   }
 }
 
-export function buildIngress({ namespace, name, marks, hosts, path, tls }: Route, port = SERVICE_PORT): ApiObject {
+export function buildIngress(route: Route, port = SERVICE_PORT): ApiObject {
+  const { namespace, name, marks, hosts, path, tls, admitsProxies } = route
   const paths = () => [{ path, pathType: 'Prefix', backend: { service: { name, port: { number: port } } } }]
-  const annotations = { ...marks.annotations, ...(tls?.isExpected && { [HTTPS_REDIRECT]: 'true' }) }
+  const annotations = {
+    ...marks.annotations,
+    ...(tls?.isExpected && { [HTTPS_REDIRECT]: 'true' }),
+    ...(admitsProxies && { [ADMIT_PROXIES]: 'true' }),
+  }
   return {
     apiVersion: 'networking.k8s.io/v1',
     kind: 'Ingress',

@@ -14,7 +14,7 @@ export const IN_DEFAULT = { namespace: 'default' }
 export const SLOW = { timeoutMs: 120_000 }
 
 /** Answers with its first argument, accepts WebSockets, and exits on SIGTERM without finishing anything. */
-const BACKEND = `
+export const BACKEND = `
 const [, word, address] = process.argv;
 process.on('SIGTERM', () => process.exit());
 require('http').createServer((_, response) => response.end(word)).on('upgrade', ({ headers }, socket) => {

@@ -10,6 +10,7 @@ import { isReady } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { removeTree } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
+import { backendScenarios } from './backends.ts'
 import { certificateScenarios } from './certificates.ts'
 import { failuresDuring, IN_DEFAULT, type IngressFleet, SLOW, startIngressFleet, untilAnswered } from './fleet.ts'
 
@@ -43,6 +44,7 @@ function untilPods(what: string, isWanted: (pod: Pod) => boolean): Promise<unkno
 const proxyPid = (machine: string) => faults.inside(machine, 'systemctl show -P MainPID flotilla-ingress')
 
 certificateScenarios(test, () => fleet)
+backendScenarios(test, () => fleet)
 
 test('a rolling update loses no request', async () => {
   await untilPods('three pods', () => true)

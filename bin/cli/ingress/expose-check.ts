@@ -1,0 +1,103 @@
+/** Waits until every proxy serves an exposed object. The server relays the check, so the proxies need not be reachable. */
+
+import { setTimeout as delay } from 'node:timers/promises'
+import type { NetworkPolicy } from '../../../crds/kubernetes/index.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { INGRESSES, NETWORK_POLICIES, objectPath, SERVICES } from '../../../lib/client/resources.ts'
+import { selectIngressPolicies } from '../../../lib/diagnosis/network-policy.ts'
+import { blocksMachine, describeSources } from '../../../lib/diagnosis/policy-sources.ts'
+import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import { CHECK_SUBRESOURCE, type RouteCheck } from '../../../lib/ingress/route-check.ts'
+import { abbreviateList } from '../../../lib/util/text.ts'
+import { assess, formatCause } from '../client/diagnosis.ts'
+import { hasFeature } from '../client/fleet-info.ts'
+import { retryTransient } from '../client/retry.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+import type { Target } from './expose-target.ts'
+import { listAll } from './objects.ts'
+import { type CheckSummary, MAX_NAMED, summarizeCheck } from './proxy-checks.ts'
+
+const POLL_MS = 500
+const SILENT_ROUNDS = 4
+
+/** Throws if a proxy does not serve the Ingress in time. Warns of whatever could not be checked. */
+export async function checkExposure(session: Session, name: string, target: Target, timeoutMs: number): Promise<void> {
+  const { out, signal } = session
+  if (!(await hasFeature(session, 'IngressChecks'))) return await checkWithOldServer(session, target)
+  const untilMs = performance.now() + timeoutMs
+  for (let round = 0; ; round++) {
+    const check = await retryTransient(signal, () => readCheck(session, name, target), { untilMs })
+    if (check === undefined) return out.warn('the route was not checked, because you may not get ingresses/check')
+    const summary = summarizeCheck(check, target.port)
+    const isOver = performance.now() >= untilMs
+    const backend = summary.lacksEndpoints ? await assessService(session, name, target) : undefined
+    // A Service that is healthy without endpoints is stopped on purpose.
+    const isStopped = backend?.health === 'healthy' && backend.tone === 'bad'
+    const isWaiting = summary.isPending || (summary.lacksEndpoints && !isStopped)
+    if (!isWaiting || isOver) return await conclude(session, name, target, summary, backend)
+    if (round === SILENT_ROUNDS) out.note(`Waiting until every proxy serves ${target.reference}…`)
+    await delay(POLL_MS, undefined, { signal })
+  }
+}
+
+/** Undefined if it is forbidden. */
+async function readCheck(
+  { api, signal }: Session,
+  name: string,
+  { namespace }: Target,
+): Promise<RouteCheck | undefined> {
+  const path = `${objectPath(INGRESSES, name, namespace)}/${CHECK_SUBRESOURCE}`
+  const response = await api.request('GET', path, { signal }).catch(ignoreApiError(403))
+  return response?.value as RouteCheck | undefined
+}
+
+async function assessService(session: Session, name: string, { namespace }: Target): Promise<Assessment | undefined> {
+  const [assessment] = await assess(session, [{ kind: SERVICES.kind, group: '', namespace, name }])
+  return assessment
+}
+
+async function conclude(
+  session: Session,
+  name: string,
+  { namespace, reference }: Target,
+  { served, failures, omissions, lacksEndpoints }: CheckSummary,
+  backend: Assessment | undefined,
+): Promise<void> {
+  const { out } = session
+  for (const omission of omissions) out.warn(printable(omission))
+  const causes = [...failures.map(printable), ...(backend?.cause ? [formatCause(backend.cause)] : [])]
+  if (causes.length > 0) {
+    const [ingress] = await assess(session, [{ kind: INGRESSES.kind, group: INGRESSES.group, namespace, name }])
+    const steps = ingress?.tone === 'good' ? [] : (ingress?.next ?? []).map(printable)
+    const retry = `the objects were kept; run this command again, or "flotilla why ingress/${namespace}/${name}"`
+    throw new Error([`${reference} is not served by every proxy`, ...causes, ...steps, retry].join('\n  '))
+  }
+  if (lacksEndpoints) out.warn(`the route answers 503 until ${reference} is ready, so its connections were not checked`)
+  else if (served.length === 0) out.warn('no proxy has confirmed the route')
+  else
+    out.note(
+      `Served by ${served.length === 1 ? 'the proxy on' : 'the proxies on'} ${printable(abbreviateList(served, MAX_NAMED))}.`,
+    )
+}
+
+/** A server of version 0.5.0 neither checks routes nor admits the proxies, but the policies show whether it would have to. */
+async function checkWithOldServer(
+  session: Session,
+  { namespace, reference, labels, port, portName }: Target,
+): Promise<void> {
+  const listing = listAll<NetworkPolicy>(session, NETWORK_POLICIES, namespace).catch(ignoreApiError(403))
+  const policies = (await listing) ?? []
+  const selecting = reference.startsWith('unit/') ? [] : selectIngressPolicies(policies, labels)
+  const targetPort = { port, protocol: 'TCP', names: [{ name: portName, port }] }
+  if (blocksMachine(selecting, targetPort)) {
+    const cause = printable(describeSources(selecting, targetPort) ?? '')
+    const next = `run "flotilla upgrade", or open the port with "flotilla set isolation ${namespace}" or in your own policy`
+    throw new Error(
+      `the proxies of other machines cannot reach ${reference}: ${cause}; the objects were kept, so ${next}`,
+    )
+  }
+  session.out.warn(
+    'the route was not checked, because the server is too old; the machines may need a few seconds to serve it',
+  )
+}
