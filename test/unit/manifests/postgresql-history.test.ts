@@ -11,7 +11,7 @@ import sys
 from history import *
 SECONDS = {".": Second(None, 0), "w": Second(CANNOT_WRITE, 0), "l": Second(CANNOT_REPLICATE, 2), "1": Second(None, 1)}
 primary, successor = (History(tuple(SECONDS[letter] for letter in text[-LENGTH_SECONDS:])) for text in sys.argv[1:])
-offer = successor.summarize()
+offer = successor.encode()
 if primary.find_lasting_fault() and primary.has_failed_far_more_than(offer):
     print("hands over")
 else:
@@ -30,6 +30,12 @@ const CASES = [
   ['stays', 'while its commits are slow', 'wwwwww..'.repeat(8), HEALTHY],
   ['stays', 'if its successor is as slow', minute('w'.repeat(20)), minute(`${'w'.repeat(18)}..`)],
   ['hands over', 'after ten seconds without a standby', minute('l'.repeat(10)), minute('1'.repeat(10))],
+  [
+    'hands over',
+    'to a successor that failed before it did',
+    minute('l'.repeat(10)),
+    `${'l'.repeat(45)}${'.'.repeat(15)}`,
+  ],
   ['stays', 'after one interruption that has ended', minute(`${'l'.repeat(20)}.`), HEALTHY],
   ['hands over', 'if its link flaps', minute('lllllll..........lllllll..'), HEALTHY],
   ['stays', 'if all links flap', minute('lllllll..........lllllll..'), minute('llllll...........lllllll..')],

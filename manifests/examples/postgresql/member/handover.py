@@ -1,6 +1,6 @@
 """Replaces a primary that holds the lock but cannot commit, and a synchronous standby that delays commits.
 
-The synchronous standby offers a summary of its history to the primary, which steps down if its own is far worse.
+The synchronous standby offers its history to the primary, which steps down if its own is far worse.
 """
 import logging
 import os
@@ -113,7 +113,7 @@ class Handover:
 
     def publish_offer(self, is_successor: bool) -> None:
         can_lead = is_successor and self.history.latest().fault is None
-        offer = {"from": self.name, "round": self.round, **self.history.summarize()}
+        offer = {"from": self.name, "round": self.round, **self.history.encode()}
         self.own_offer = offer if can_lead else None
         # Patroni publishes its tags in the API. That costs a write in each cycle, and is needed only without a link.
         if can_lead and self.link_failures.get(self.primary):

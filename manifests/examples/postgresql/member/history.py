@@ -29,11 +29,11 @@ class History:
     def latest(self) -> Second:
         return self.seconds[-1]
 
-    def summarize(self) -> dict[str, int]:
+    def encode(self) -> dict[str, str]:
+        """One digit for each second, so that an offer fits into a small packet."""
         return {
-            "seconds": len(self.seconds),
-            "failedSeconds": sum(second.fault is not None for second in self.seconds),
-            "failedLinkSeconds": sum(second.failing_links for second in self.seconds),
+            "failed": "".join("1" if second.fault else "0" for second in self.seconds),
+            "failingLinks": "".join(str(min(second.failing_links, 9)) for second in self.seconds),
         }
 
     def find_lasting_fault(self) -> str | None:
@@ -47,14 +47,20 @@ class History:
         return CANNOT_REPLICATE if is_unresolved and faults.count(CANNOT_REPLICATE) >= HANDOVER_SECONDS else None
 
     def has_failed_far_more_than(self, other: dict) -> bool:
-        failed_seconds = self.summarize()["failedSeconds"]
-        return failed_seconds > 0 and failed_seconds >= other["failedSeconds"] * MIN_ADVANTAGE
+        """Compares the time since this member's first failure. What the other suffered before says nothing about it."""
+        own = self.encode()["failed"].lstrip("0")
+        return bool(own) and add_up(own) >= add_up(other["failed"][-len(own) :]) * MIN_ADVANTAGE
 
     def is_worse_connected_than(self, other: dict) -> bool:
         """True if one link is broken. This member can commit, but clients at the link's other end cannot reach it."""
-        if self.latest().fault or not self.latest().failing_links:
+        own = self.encode()
+        if self.latest().fault or not self.latest().failing_links or add_up(own["failed"]) >= HANDOVER_SECONDS:
             return False
         # The other member may have started less than a minute ago.
-        own = History(self.seconds[-other["seconds"] :]).summarize()
-        excess_seconds = own["failedLinkSeconds"] - other["failedLinkSeconds"]
-        return own["failedSeconds"] < HANDOVER_SECONDS and excess_seconds >= SWITCHOVER_SECONDS
+        common_seconds = len(other["failingLinks"])
+        excess_seconds = add_up(own["failingLinks"][-common_seconds:]) - add_up(other["failingLinks"])
+        return excess_seconds >= SWITCHOVER_SECONDS
+
+
+def add_up(digits: str) -> int:
+    return sum(map(int, digits))

@@ -1,4 +1,4 @@
-"""Serves the probes of Flotilla and of the other members, and rebuilds a standby that cannot follow a working primary."""
+"""Answers the probes of Flotilla and of other members, and rebuilds a standby that cannot follow the primary."""
 import json
 import logging
 import os

@@ -1,4 +1,4 @@
-"""Connects the handover to Patroni 4.0, which chooses the synchronous standby: the only member that it would promote."""
+"""Connects the handover to Patroni 4.0, which chooses the synchronous standby, and would promote only that."""
 from handover import Handover
 
 
@@ -19,7 +19,7 @@ def attach_handover(handover: Handover) -> None:
         failing = handover.list_failing_standbys()
         candidates = [member for member in cluster.members if member.name not in failing]
         state = current_state(handler, Cluster(**{**cluster._asdict(), "members": candidates}))
-        # Patroni would forget a standby that has lost its connection, and leave an isolated primary without a successor.
+        # Patroni would forget a standby that is disconnected, and leave an isolated primary without a successor.
         # Keeping it is safe, because PostgreSQL acknowledges no commit without it.
         is_recorded = bool(state.sync) and state.sync == set(cluster.sync.voters)
         if is_recorded and (not state.active or handover.is_awaiting_handover()):
