@@ -1,7 +1,5 @@
 // deadline: 1800 s
 /** Follows the guide for replicated PostgreSQL, and checks that broken members repair themselves. */
-import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { FleetImage } from '../../../lib/images/listing.ts'
 import { type Storage, startS3 } from '../../support/backups/backup-repository.ts'
@@ -18,7 +16,7 @@ await preparePowerFleet(downloadPatroni)
 const test = suiteOf('replicated PostgreSQL', { needs: [...GUIDE_REQUIREMENTS, 'seaweedfs'] })
 const step = scenario(test)
 const PRIMARY = 'service/pg'
-const DUMP = "CREATE TABLE orders (item text);\nINSERT INTO orders VALUES ('anchor');\n"
+const ORDERS = "CREATE TABLE orders (item text); INSERT INTO orders VALUES ('anchor')"
 const WAIT_TIMEOUT_MS = 180_000
 
 let fleet: ReadmeFleet
@@ -45,11 +43,12 @@ step("the README's fleet starts", async () => {
   const values = new Map([['docker build -t patroni:17 manifests/examples/postgresql', 'docker images patroni:17']])
   const runner = await fleet.createTenantRunner('db', values)
   guide = openGuide('guides/replicated-postgresql.md', fleet.hosts.directory, runner)
-  writeFileSync(join(fleet.hosts.directory, 'dump.sql'), DUMP)
 })
 
 step('a Compose project reads the imported database, and is not a superuser', async () => {
   await guide.follow('Install')
+  await kubectl(`exec ${PRIMARY} -- psql -U postgres -c "${ORDERS}"`)
+  await kubectl(`exec ${PRIMARY} -- pg_dump -U postgres --no-owner --no-acl postgres >dump.sql`)
   await guide.follow('Import a database')
   await guide.follow('Connect a Compose project')
   assert.is(await queryFromCompose('SHOW is_superuser'), 'off')
@@ -105,6 +104,20 @@ step('a standby that has forked follows the primary again', async () => {
   await query(PRIMARY, "INSERT INTO orders VALUES ('dinghy')")
   const hasAllOrders = async (): Promise<boolean> => (await query(standby, 'SELECT count(*) FROM orders')) === '4'
   await until(hasAllOrders, { what: 'the new order on the standby', timeoutMs: WAIT_TIMEOUT_MS })
+  await waitFor(`pod/${standby}`, 'condition=Ready')
+})
+
+step('a member starts although another Patroni has its previous address', async () => {
+  const standby = await findStandby()
+  const address = await kubectl("get pods -l role=master -o jsonpath='{.items[0].status.podIP}'")
+  const status = { conn_url: `postgres://${address}:5432/postgres`, api_url: `http://${address}:8008/patroni` }
+  const signalPatroni = (signal: string): Promise<string> =>
+    kubectl(`exec ${standby} -- pkill -${signal} -P 1 -x python3`)
+  await signalPatroni('STOP')
+  await kubectl(`annotate --overwrite pod ${standby} status='${JSON.stringify(status)}'`)
+  // The end of the container can also end this command.
+  await signalPatroni('KILL').catch(() => '')
+  await waitFor(`pod/${standby}`, 'condition=Ready=false')
   await waitFor(`pod/${standby}`, 'condition=Ready')
 })
 

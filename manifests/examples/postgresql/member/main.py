@@ -6,6 +6,7 @@ import yaml
 
 import data_directory
 import shared_state
+import versions
 import workarounds
 from handover import Handover
 from monitor import Monitor
@@ -34,7 +35,10 @@ def add_passwords(config: dict, passwords: dict[str, str]) -> None:
 
 
 def main() -> None:
+    versions.check_data()
     passwords = shared_state.ensure_member_passwords()
+    if data_directory.UNUSABLE.exists() or not data_directory.exists():
+        versions.check_primary(shared_state.NAME, passwords["replicator"])
     application = shared_state.ensure_application_secret()
     shared_state.prepare_cluster(yaml.safe_load((CONFIG / "cluster.yaml").read_text()))
     prepare_data()

@@ -1,4 +1,4 @@
-"""Runs Patroni 3.0 with fixes for failures that would need an operator. Review them when you change its version."""
+"""Runs Patroni 4.0 with fixes for failures that would need an operator. Review them when you change its version."""
 import os
 import sys
 import time
@@ -6,6 +6,7 @@ from datetime import timedelta
 from functools import partialmethod
 
 import data_directory
+import versions
 
 FIRST_ELECTION_SECONDS = 120
 
@@ -111,6 +112,28 @@ def track_incomplete_data() -> None:
     Postgresql.remove_data_directory = track(Postgresql.remove_data_directory, lambda *_: False)
 
 
+def check_version_before_copy() -> None:
+    """Patroni copies a primary of any version. The check at the start misses one that was unreachable then."""
+    from patroni.postgresql.bootstrap import Bootstrap
+
+    create_replica = Bootstrap.create_replica
+
+    def copy(bootstrap: Bootstrap, source) -> int | None:
+        password = bootstrap._postgresql.config.replication["password"]
+        is_reachable = versions.check_primary(source.conn_kwargs()["host"], password)
+        return create_replica(bootstrap, source) if is_reachable else 1
+
+    Bootstrap.create_replica = copy
+
+
+def ignore_former_address() -> None:
+    """Patroni refuses to start if its previous address responds. After a reboot, another pod can have that address."""
+    from patroni.__main__ import Patroni
+
+    # The StatefulSet keeps the names unique.
+    Patroni.ensure_unique_name = lambda *_: None
+
+
 def run_patroni(config_file: str) -> None:
     # Patroni is imported late, because it reloads this program in a subprocess whenever it starts PostgreSQL.
     from patroni.__main__ import main
@@ -121,5 +144,7 @@ def run_patroni(config_file: str) -> None:
     unlabel_former_primary()
     await_all_candidates()
     track_incomplete_data()
+    check_version_before_copy()
+    ignore_former_address()
     sys.argv[1:] = [config_file]
     main()
