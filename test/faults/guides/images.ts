@@ -8,6 +8,7 @@ import { importDebianImage } from '../../support/pods/debian-image.ts'
 import { runProcess } from '../../support/processes/process.ts'
 
 const BUILD_TIMEOUT_MS = 900_000
+const PATRONI_EXAMPLE = 'manifests/examples/postgresql'
 const WITH_DEPENDENCIES = { suite: 'bookworm', architecture: architecture(process.arch) }
 const POSTGRESQL: Packages = {
   ...WITH_DEPENDENCIES,
@@ -19,7 +20,8 @@ const NGINX: Packages = { ...WITH_DEPENDENCIES, name: 'guides-nginx', packages: 
 // After its download, an image can be built without Internet access.
 export const downloadPostgres = (): void => unpack(POSTGRESQL)
 export const downloadNginx = (): void => unpack(NGINX)
-export const downloadPatroni = (): Promise<void> => runPatroniScript(['--download-only'])
+export const downloadPatroni = (example = PATRONI_EXAMPLE): Promise<void> =>
+  runPatroniScript(['--download-only', example])
 
 async function runPatroniScript(args: readonly string[], env: UserDocker['env'] = {}): Promise<void> {
   const script = join(import.meta.dirname, 'images/patroni.sh')
@@ -42,7 +44,7 @@ export async function buildNginxImages(docker: UserDocker, tags: readonly string
   }
 }
 
-/** Builds `patroni:17` from the example's own Dockerfile. The result is cached until its inputs change. */
-export function buildPatroniImage({ env }: UserDocker): Promise<void> {
-  return runPatroniScript([], env)
+/** Builds `patroni:17`, or an earlier example's image, from its own Dockerfile. It is cached until its inputs change. */
+export function buildPatroniImage({ env }: UserDocker, example = PATRONI_EXAMPLE): Promise<void> {
+  return runPatroniScript([example], env)
 }
