@@ -3,15 +3,11 @@
 The synchronous standby offers its history to the primary, which steps down if its own is far worse.
 """
 import logging
-import os
-import signal
 import time
-from collections.abc import Callable
-from contextlib import suppress
-from pathlib import Path
 from threading import Thread
 from urllib.parse import urlsplit
 
+import resignation
 from history import CANNOT_REPLICATE, CANNOT_WRITE, History, Second
 from probes import LinkProbe, WriteProbe
 
@@ -19,17 +15,9 @@ from probes import LinkProbe, WriteProbe
 STANDBY_REPLACEMENT_SECONDS = 3
 # Patroni needs up to two of its cycles to carry an offer through the API.
 OFFER_VALID_SECONDS = 7
-RELEASE_TIMEOUT_SECONDS = 3
-MESSAGE_TIMEOUT_SECONDS = 0.5
 OFFER_TAG = "offer"
 
 log = logging.getLogger(__name__)
-
-
-def run_at_most(seconds: float, task: Callable[[], None]) -> None:
-    thread = Thread(target=task, daemon=True)
-    thread.start()
-    thread.join(seconds)
 
 
 class Handover:
@@ -41,12 +29,15 @@ class Handover:
         # Patroni's state machine, once it runs.
         self.ha = None
         self.links: dict[str, LinkProbe] = {}
-        # For how many consecutive seconds each link has been failing.
-        self.link_failures: dict[str, int] = {}
+        self.failing_links: set[str] = set()
+        # For how many consecutive seconds each link has been failing while another standby worked.
+        self.lone_failures: dict[str, int] = {}
         self.history = History()
         self.primary: str | None = None
         self.round = 0
         self.own_offer: dict | None = None
+        self.own_resignation: dict | None = None
+        self.release: Thread | None = None
         # The last offer on each path, and the last one that differed from its predecessor.
         self.seen_offers: dict[str, dict | None] = {}
         self.latest_offer: dict | None = None
@@ -66,15 +57,22 @@ class Handover:
                 log.exception("the handover check failed")
 
     def report(self) -> dict:
-        return {"name": self.name, "canWrite": self.writes.is_passing(), "offer": self.own_offer}
+        return {
+            "name": self.name,
+            "canWrite": self.writes.is_passing(),
+            "offer": self.own_offer,
+            "resignation": self.own_resignation,
+        }
 
     def check(self, cluster) -> None:
         self.follow_members(cluster.members)
         if cluster.sync.leader != self.primary:
             self.primary = cluster.sync.leader
             self.history = History()
-        failing_links = sum(failures > 0 for failures in self.link_failures.values())
-        self.history.add(Second(self.find_fault(), failing_links))
+        self.count_failures()
+        self.history.add(Second(self.find_fault(), len(self.failing_links)))
+        if cluster.sync.matches(self.name):
+            self.accept_resignation()
         self.publish_offer(is_successor=cluster.sync.matches(self.name))
         self.receive_offer([member for member in cluster.members if cluster.sync.matches(member.name)])
 
@@ -99,9 +97,11 @@ class Handover:
                 self.links.pop(name).is_stopped = True
         for name in addresses.keys() - self.links.keys():
             self.links[name] = LinkProbe(name, addresses[name])
-        self.link_failures = {
-            name: 0 if link.is_passing() else self.link_failures.get(name, 0) + 1 for name, link in self.links.items()
-        }
+
+    def count_failures(self) -> None:
+        self.failing_links = {name for name, link in self.links.items() if not link.is_passing()}
+        alone = self.failing_links if self.has_working_standby() else set()
+        self.lone_failures = {name: self.lone_failures.get(name, 0) + 1 for name in alone}
 
     def find_fault(self) -> str | None:
         if not self.writes.is_passing():
@@ -109,14 +109,14 @@ class Handover:
         return None if self.has_working_standby() else CANNOT_REPLICATE
 
     def has_working_standby(self) -> bool:
-        return any(failures == 0 for name, failures in self.link_failures.items() if name != self.primary)
+        return bool(self.links.keys() - self.failing_links - {self.primary})
 
     def publish_offer(self, is_successor: bool) -> None:
         can_lead = is_successor and self.history.latest().fault is None
         offer = {"from": self.name, "round": self.round, **self.history.encode()}
         self.own_offer = offer if can_lead else None
         # Patroni publishes its tags in the API. That costs a write in each cycle, and is needed only without a link.
-        if can_lead and self.link_failures.get(self.primary):
+        if can_lead and self.primary in self.failing_links:
             self.ha.patroni.tags[OFFER_TAG] = offer
         else:
             self.ha.patroni.tags.pop(OFFER_TAG, None)
@@ -127,7 +127,7 @@ class Handover:
             self.latest_offer = None
         for member in successors:
             link = self.links.get(member.name)
-            for path, offer in {"api": member.tags.get(OFFER_TAG), "link": link and link.offer}.items():
+            for path, offer in {"api": member.tags.get(OFFER_TAG), "link": link and link.read("offer")}.items():
                 if offer and offer != self.seen_offers.get(path):
                     self.latest_offer, self.latest_offer_round = offer, self.round
                 self.seen_offers[path] = offer
@@ -143,28 +143,22 @@ class Handover:
         return not self.has_working_standby() and self.has_better_successor()
 
     def list_failing_standbys(self) -> set[str]:
-        """Empty unless another standby can take their place."""
-        if not self.has_working_standby():
-            return set()
-        return {name for name, failures in self.link_failures.items() if failures >= STANDBY_REPLACEMENT_SECONDS}
+        return {name for name, seconds in self.lone_failures.items() if seconds >= STANDBY_REPLACEMENT_SECONDS}
 
     def hand_over(self, successor: str, fault: str) -> None:
-        """Stops as in a power cut, because a clean shutdown needs the disk and the standbys."""
+        resignation.fence(self.ha)
+        position = self.writes.confirmed_position and int(self.writes.confirmed_position)
+        self.own_resignation = {"position": position}
         message = f"handed over to {successor}, because this primary {fault}"
-        # PostgreSQL goes first; otherwise Patroni would take the free lock again.
-        with suppress(ProcessLookupError):
-            os.kill(-1, signal.SIGKILL)
-        run_at_most(RELEASE_TIMEOUT_SECONDS, self.release_lock)
-        run_at_most(MESSAGE_TIMEOUT_SECONDS, lambda: self.announce(message))
-        os._exit(1)
+        resignation.exit_after_succession(self.name, position, message)
 
-    def release_lock(self) -> None:
-        """Spares the successor the wait for its expiry. The position replaces one that may include unconfirmed WAL."""
-        position = self.writes.confirmed_position
-        while not self.ha.dcs.delete_leader(None, position and int(position)):
-            time.sleep(0.2)
-
-    def announce(self, message: str) -> None:
-        print(message, flush=True)
-        with suppress(OSError):
-            Path("/dev/termination-log").write_text(message)
+    def accept_resignation(self) -> None:
+        """Frees the lock for a primary that has stopped, and may be unable to reach the API."""
+        link = self.links.get(self.primary)
+        notice = link and link.read("resignation")
+        if not notice or (self.release and self.release.is_alive()):
+            return
+        # Otherwise Patroni would wait for a primary that it has recently heard from.
+        self.ha._failsafe.set_is_active(0)
+        self.release = Thread(target=resignation.release_lock, args=[self.primary, notice["position"]], daemon=True)
+        self.release.start()

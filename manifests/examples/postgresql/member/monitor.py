@@ -195,6 +195,9 @@ class Monitor:
 class ProbeHandler(BaseHTTPRequestHandler):
     timeout = 5
 
+    def log_message(self, *_) -> None:
+        """A broken link would log a timeout for each probe."""
+
     def do_GET(self) -> None:
         monitor = self.server.monitor
         is_current = time.monotonic() - monitor.checked_at < CHECK_TIMEOUT_SECONDS

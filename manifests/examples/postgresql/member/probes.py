@@ -95,13 +95,18 @@ class LinkProbe(Probe):
     def __init__(self, name: str, address: str) -> None:
         self.name = name
         self.address = address
-        self.offer: dict | None = None
+        self.report: dict = {}
+        self.reported_at = 0.0
         super().__init__()
 
     def check(self) -> bool:
-        # The small request comes first, so that an offer also arrives over a path that drops large packets.
-        self.offer = self.request("")["offer"]
+        # The small request comes first, so that the report also arrives over a path that drops large packets.
+        self.report, self.reported_at = self.request(""), time.monotonic()
         return self.request(PADDING)["canWrite"]
+
+    def read(self, field: str) -> dict | None:
+        """Returns a field of the other member's report, unless that is outdated."""
+        return self.report.get(field) if time.monotonic() - self.reported_at < MAX_AGE_SECONDS else None
 
     def request(self, padding: str) -> dict:
         with urlopen(f"http://{self.address}:{PORT}/", padding.encode(), timeout=TIMEOUT_SECONDS) as response:
