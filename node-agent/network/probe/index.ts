@@ -87,9 +87,10 @@ function createProber(options: ProbeOptions) {
     if (counts.some((count) => count % FAILURE_THRESHOLD === 1)) options.onMiss()
     const silences = records.map(({ misses }) => misses)
     const isAwaitingPeers = peers.isAwaitingFirstResult()
+    const isUndecided = [...counts, ...silences].some((count) => count > 0 && count < FAILURE_THRESHOLD)
     return {
       verdict: evaluateProbeResults({ ...target, dnsMisses, serviceMisses, isDnsUp, isAwaitingPeers, peers: records }),
-      isSuspicious: [...counts, ...silences].some((count) => count > 0 && count < FAILURE_THRESHOLD),
+      isSuspicious: isUndecided || peers.expectsFlapping(),
     }
   }
   const check = async (target: ProbeTarget, signal: AbortSignal) => {

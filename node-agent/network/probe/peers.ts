@@ -39,14 +39,17 @@ interface TrackedPeer extends PeerRecord {
   readonly hasAnswered?: boolean
   /** When its last outage ended. */
   readonly recoveredAtMs?: number | undefined
+  readonly flappedAtMs?: number | undefined
   readonly renewTime?: string | undefined
   readonly renewedAtMs?: number
 }
 
 /** The cost of probing does not grow with the fleet. */
 const SAMPLE_SIZE = 3
-/** An outage is too short to fail the check, but too long for random loss. Two within the window are flapping. */
-const OUTAGE = { misses: 3, windowMs: 60_000 }
+/** Random loss rarely causes a first outage, and hardly ever a longer one soon after it. */
+const OUTAGE = { firstMisses: 2, secondMisses: 3, windowMs: 60_000 }
+/** The report outlasts the outage, which may also have stopped the controllers that judge it. */
+const FLAPPING_REPORTED_MS = 15_000
 const ANSWERING_REASONS = ['InNetwork', SERVICE_RANGE_OVERLAP, PEERS_UNREACHABLE, LARGE_PACKETS_DROPPED]
 
 export function createPeers(client: ApiReader) {
@@ -59,6 +62,8 @@ export function createPeers(client: ApiReader) {
   return {
     /** True until a peer has answered, or all of them have turned out to be down. */
     isAwaitingFirstResult: (): boolean => isAwaitingFirstResult,
+    /** While this is true, the regular interval between probes could hide most of a second outage. */
+    expectsFlapping: (): boolean => [...tracked.values()].some(hadRecentOutage),
     /** `peers` begins with this machine's successor, so that each machine is probed by a few others. */
     sample: (peers: readonly Peer[]): Peer[] => {
       if (extra && tracked.get(extra.name)?.isReached)
@@ -92,6 +97,14 @@ function isDown({ misses, renewals }: TrackedPeer): boolean {
   return misses >= FAILURE_THRESHOLD && renewals === 0
 }
 
+function isWithin(periodMs: number, sinceMs: number | undefined): boolean {
+  return sinceMs !== undefined && systemClock.monotonicMs() - sinceMs < periodMs
+}
+
+function hadRecentOutage({ recoveredAtMs }: TrackedPeer): boolean {
+  return isWithin(OUTAGE.windowMs, recoveredAtMs)
+}
+
 function unknown(name: string): TrackedPeer {
   return { name, isReached: false, oneWayProbes: 0, unansweredProbes: 0, renewals: 0, largeMisses: 0, misses: 0 }
 }
@@ -106,17 +119,20 @@ async function update(
   const largeMisses = answersLargePackets && !answers.has(`large ${address}`) ? before.largeMisses + 1 : 0
   const nowMs = systemClock.monotonicMs()
   if (answers.has(`callback ${address}`)) {
-    const recoveredAtMs = before.misses >= OUTAGE.misses && before.hasAnswered ? nowMs : before.recoveredAtMs
-    return { ...unknown(name), isReached: true, hasAnswered: true, largeMisses, recoveredAtMs }
+    const recoveredAtMs = before.misses >= OUTAGE.firstMisses && before.hasAnswered ? nowMs : before.recoveredAtMs
+    const { flappedAtMs } = before
+    const history = { recoveredAtMs, flappedAtMs, isFlapping: isWithin(FLAPPING_REPORTED_MS, flappedAtMs) }
+    return { ...unknown(name), isReached: true, hasAnswered: true, largeMisses, ...history }
   }
   if (answers.has(`reply ${address}`)) return { ...unknown(name), oneWayProbes: before.oneWayProbes + 1 }
   const misses = before.misses + 1
   if (misses < MISSES_BEFORE_LOOKUP) return { ...before, misses }
-  const hadRecentOutage = before.recoveredAtMs !== undefined && nowMs - before.recoveredAtMs < OUTAGE.windowMs
+  const flappedAtMs = hadRecentOutage(before) && misses === OUTAGE.secondMisses ? nowMs : before.flappedAtMs
   const silent = {
     ...before,
     misses,
-    isFlapping: hadRecentOutage && misses >= OUTAGE.misses,
+    flappedAtMs,
+    isFlapping: isWithin(FLAPPING_REPORTED_MS, flappedAtMs),
     isReached: before.isReached && misses < FAILURE_THRESHOLD,
     oneWayProbes: 0,
     largeMisses: 0,
@@ -133,7 +149,8 @@ async function checkAgent(client: ApiReader, peer: TrackedPeer, signal: AbortSig
   const excused = { ...peer, renewTime, unansweredProbes: 0, renewals: 0 }
   if (peer.renewTime === undefined) return excused
   if (renewTime !== peer.renewTime) {
-    if (!answersProbes(await client.get(Machine, peer.name, { signal }))) return { ...excused, isFlapping: false }
+    if (!answersProbes(await client.get(Machine, peer.name, { signal })))
+      return { ...excused, isFlapping: false, flappedAtMs: undefined }
     return {
       ...peer,
       renewTime,

@@ -29,7 +29,7 @@ export interface PeerRecord {
   readonly isReached: boolean
   /** Probes without any answer, whether or not its agent runs. */
   readonly misses: number
-  /** It is silent again, soon after an earlier outage. */
+  /** It has just had an outage soon after an earlier one. */
   readonly isFlapping?: boolean
   /** Probes with a reply but no callback. */
   readonly oneWayProbes: number

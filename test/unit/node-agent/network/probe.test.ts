@@ -86,9 +86,10 @@ async function linkStateAfter(pattern: string): Promise<string | undefined> {
   return state
 }
 
-test('a second outage is flapping while it lasts, unlike random loss or a slow start', async () => {
-  assert.is(await linkStateAfter('+---++---'), 'Flapping')
-  for (const pattern of ['+---', '+---++---+', '+--+--+-+--+--', '----+---'])
+test('a second outage is flapping, also just after it, unlike random loss or a slow start', async () => {
+  for (const pattern of ['+---++---', '+--++---', '+---++---+'])
+    assert.is(await linkStateAfter(pattern), 'Flapping', pattern)
+  for (const pattern of ['+---', '+-+---', '+--+--+-+--+--', '----+---'])
     assert.is(await linkStateAfter(pattern), undefined, pattern)
 })
 
