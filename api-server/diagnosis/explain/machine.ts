@@ -11,7 +11,13 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import { DISK_CONDITIONS, DISK_FAILURE, describeFault, findPodFault } from '../../../crds/machine/machine-faults.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import { CERTIFICATE_EXPIRED, REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
-import { findDisconnection, isIsolated, NETWORK_UNAVAILABLE } from '../../../crds/machine/network-isolation.ts'
+import {
+  findDisconnection,
+  isIsolated,
+  LARGE_PACKETS_DROPPED,
+  NETWORK_READY,
+  NETWORK_UNAVAILABLE,
+} from '../../../crds/machine/network-isolation.ts'
 import { REACHABLE, REACHABLE_REASONS } from '../../../crds/machine/reachable.ts'
 import { RECONCILE_FAILING } from '../../../crds/machine/reconcile-failing.ts'
 import { SERVER_DOWN } from '../../../crds/machine/server-down.ts'
@@ -89,6 +95,8 @@ function availability({ metadata, spec, status }: Readonly<Machine>): Omit<Expla
   if (isDraining({ spec })) return { verdict: drain, tone: 'warn', next: [...ofBudget, uncordon] }
   if (spec?.unschedulable) return { verdict: 'is ready, and takes no new units', tone: 'warn', next: [uncordon] }
   if (isIsolated({ status })) return explainIsolation({ metadata, status })
+  if (findCondition(status?.conditions, NETWORK_READY)?.reason === LARGE_PACKETS_DROPPED)
+    return { verdict: 'has a link that drops large packets', tone: 'warn', next: [] }
   const isTainted = spec?.taints?.some(({ effect }) => effect !== 'PreferNoSchedule')
   if (isTainted) return { verdict: 'is ready, and tainted', tone: 'warn', next: ['remove spec.taints to use it'] }
   return { verdict: 'is ready', tone: 'good', next: [] }
