@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { labNames } from '../../../../bin/lab/names.ts'
 import { dropFrames } from '../../../support/lab/lab-network-faults.ts'
 import { HOSTS, type PowerFleet } from '../../power/fleet.ts'
+import type { Order } from './client.ts'
 import { findPrimary, findSynchronousStandby } from './leaders.ts'
 import {
   findLongestPauseMs,
@@ -28,7 +29,7 @@ type Repair = () => Promise<unknown>
 
 export interface PartialFault {
   readonly name: string
-  /** Matches the line of `status --since` that names the cause. */
+  /** Matches the entry of `status --since` that names the cause. */
   readonly cause: RegExp
   begin(target: Target): Promise<Repair>
 }
@@ -38,6 +39,7 @@ const PAUSE_MS = 60_000
 const SMALLER_MTU = 1_280
 /** Covers four interruptions of the flapping link, and the end of the pause. */
 const OBSERVATION_MS = 75_000
+const ENTRY_START = /^(?= {2}\d\d:\d\d:\d\d )/m
 
 async function drop(fleet: PowerFleet, matches: readonly string[]): Promise<Repair> {
   const names = await labNames(fleet.hosts.dataDir)
@@ -97,22 +99,22 @@ async function pause(target: Target): Promise<Repair> {
 }
 
 export const PARTIAL_FAULTS: readonly PartialFault[] = [
-  { name: 'hung disk', cause: /disk/i, begin: hangDisk },
-  { name: 'read-only disk', cause: /read-only/i, begin: makeReadOnly },
+  { name: 'hung disk', cause: /disk.*does not respond/, begin: hangDisk },
+  { name: 'read-only disk', cause: /read-only/, begin: makeReadOnly },
   {
     name: 'dropped UDP',
-    cause: /pod network/i,
+    cause: /allow UDP port/,
     begin: ({ fleet, host }) => drop(fleet, [`ip daddr ${fleet.address(host)} ip protocol udp`]),
   },
   {
     name: 'one-way link',
-    cause: /pod network|link/i,
+    cause: /lost its direct link/,
     begin: ({ fleet, host, partner }) =>
       drop(fleet, [`ip saddr ${fleet.address(partner)} ip daddr ${fleet.address(host)}`]),
   },
-  { name: 'flapping link', cause: /lost|stopped reporting|pod network/i, begin: flap },
-  { name: 'smaller MTU', cause: /packets|lost|stopped reporting/i, begin: dropLargePackets },
-  { name: 'pause of 60 s', cause: /lost|stopped reporting/i, begin: pause },
+  { name: 'flapping link', cause: /lost repeatedly|keeps failing|recent failures/, begin: flap },
+  { name: 'smaller MTU', cause: /smaller MTU/, begin: dropLargePackets },
+  { name: 'pause of 60 s', cause: /stopped renewing its lease/, begin: pause },
 ]
 
 export interface Effect {
@@ -123,7 +125,7 @@ export interface Effect {
   readonly pauseMs: number
   readonly failedOrders: number
   readonly lostOrders: readonly number[]
-  /** The output of `status --since`, and its line that names the host and the cause. */
+  /** The output of `status --since`, and its entry that names the host and the cause. */
   readonly timeline: string
   readonly cause: string | undefined
 }
@@ -143,11 +145,13 @@ export async function endureFault(site: Site, fault: PartialFault, victim: Victi
     await waitForSteadyOrders(site)
     const orders = client.ordersSince(startMs)
     const failures = orders.filter(hasFailed)
-    const recoveryMs = Math.max(startMs, ...failures.map(({ endMs }) => endMs)) - startMs
+    const firstSteady = orders[orders.findLastIndex(hasFailed) + 1] as Order
+    const recoveryMs = firstSteady.endMs - startMs
 
     const seconds = Math.ceil((performance.now() - startMs) / 1_000)
     const { output: timeline } = await fleet.shell(`flotilla status --since ${seconds}s`)
-    const cause = timeline.split('\n').find((line) => line.includes(host) && fault.cause.test(line))
+    const entries = timeline.split(ENTRY_START).map((entry) => entry.trim().replace(/\s+/g, ' '))
+    const cause = entries.find((entry) => entry.includes(host) && fault.cause.test(entry))
     const lostOrders = await findLostOrders(site)
     const pauseMs = findLongestPauseMs(orders)
     return { host, recoveryMs, pauseMs, failedOrders: failures.length, lostOrders, timeline, cause }
