@@ -32,13 +32,18 @@ export async function checkExposure(session: Session, name: string, target: Targ
     const summary = summarizeCheck(check, target.port)
     const isOver = performance.now() >= untilMs
     const backend = summary.lacksEndpoints ? await assessService(session, name, target) : undefined
-    // A Service that is healthy without endpoints is stopped on purpose.
-    const isStopped = backend?.health === 'healthy' && backend.tone === 'bad'
-    const isWaiting = summary.isPending || (summary.lacksEndpoints && !isStopped)
+    const isWaiting = summary.isPending || (summary.lacksEndpoints && !isWorkloadDown(backend))
     if (!isWaiting || isOver) return await conclude(session, name, target, summary, backend)
     if (round === SILENT_ROUNDS) out.note(`Waiting until every proxy serves ${target.reference}…`)
     await delay(POLL_MS, undefined, { signal })
   }
+}
+
+/** The workload is stopped or has failed. That is no fault of the route, which a script may create first. */
+function isWorkloadDown(service: Assessment | undefined): boolean {
+  if (service?.cause) return service.cause.object.kind !== SERVICES.kind
+  // A Service that is healthy without endpoints is stopped on purpose.
+  return service?.health === 'healthy' && service.tone === 'bad'
 }
 
 /** Undefined if it is forbidden. */
@@ -66,14 +71,16 @@ async function conclude(
 ): Promise<void> {
   const { out } = session
   for (const omission of omissions) out.warn(printable(omission))
-  const causes = [...failures.map(printable), ...(backend?.cause ? [formatCause(backend.cause)] : [])]
+  const backendCause = backend?.cause && formatCause(backend.cause)
+  const causes = [...failures.map(printable), ...(backendCause && !isWorkloadDown(backend) ? [backendCause] : [])]
   if (causes.length > 0) {
     const [ingress] = await assess(session, [{ kind: INGRESSES.kind, group: INGRESSES.group, namespace, name }])
     const steps = ingress?.tone === 'good' ? [] : (ingress?.next ?? []).map(printable)
     const retry = `the objects were kept; run this command again, or "flotilla why ingress/${namespace}/${name}"`
     throw new Error([`${reference} is not served by every proxy`, ...causes, ...steps, retry].join('\n  '))
   }
-  if (lacksEndpoints) out.warn(`the route answers 503 until ${reference} is ready, so its connections were not checked`)
+  const unready = `the route answers 503 until ${reference} is ready, so its connections were not checked`
+  if (lacksEndpoints) out.warn(backendCause ? `${unready}; ${backendCause}` : unready)
   else if (served.length === 0) out.warn('no proxy has confirmed the route')
   else
     out.note(
