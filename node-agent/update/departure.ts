@@ -5,13 +5,13 @@
  */
 import { once } from 'node:events'
 import { chmod, rm } from 'node:fs/promises'
-import { createServer } from 'node:net'
+import { createServer, type Socket } from 'node:net'
 import type { Logger } from 'pino'
 import { DNSName, MAX_TTL_SECONDS } from '../../crds/dns/dns-name.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { publicAddressOf } from '../../crds/machine/public-address.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
-import { run } from '../../lib/os/command.ts'
+import { runOrThrow } from '../../lib/os/command.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { PROXY_SERVICE } from '../ingress/state.ts'
@@ -27,12 +27,18 @@ export interface DepartureOptions {
   readonly log: Logger
 }
 
+interface ServerOptions extends DepartureOptions {
+  /** Reverts `announce`. */
+  readonly retract: () => void
+}
+
 const SOCKET = '/run/flotilla-departure.sock'
 const REBOOT_TARGETS = ['reboot.target', 'kexec.target', 'soft-reboot.target']
 /** After this time, the controllers or the DNS provider are assumed to be down. */
 const WITHDRAWAL_MS = 20_000
 const REQUEST_MS = 5_000
 const POLL_MS = 500
+const CANCELLATION_POLL_MS = 5_000
 const MAX_WAIT_MS = WITHDRAWAL_MS + MAX_TTL_SECONDS * 1_000
 
 const UNIT_PROPERTIES = [
@@ -42,21 +48,20 @@ const UNIT_PROPERTIES = [
   `ExecStop=-"${process.execPath}" -e net.connect(process.argv[1]).resume() ${SOCKET}`,
   `TimeoutStopSec=${MAX_WAIT_MS / 1_000}`,
 ]
+const UNIT = { name: DEPARTURE_UNIT, properties: UNIT_PROPERTIES }
 
 /** Runs until `signal` aborts. Never rejects, because the machine can reboot without it. */
-export async function serveDepartures(options: DepartureOptions, signal: AbortSignal): Promise<void> {
+export async function serveDepartures(options: ServerOptions, signal: AbortSignal): Promise<void> {
   const { log } = options
   const server = createServer((connection) => {
     connection.on('error', () => connection.destroy())
-    void departIfRebooting(options, signal)
-      .catch((err: unknown) => log.warn({ err }, 'the machine reboots without waiting for its traffic to leave'))
-      .finally(() => connection.destroy())
+    void holdShutdown(connection, options, signal)
   })
   try {
     await rm(SOCKET, { force: true })
     await once(server.listen(SOCKET), 'listening')
     await chmod(SOCKET, 0o600)
-    await ensureShutdownUnit({ name: DEPARTURE_UNIT, properties: UNIT_PROPERTIES }, log, signal)
+    await ensureShutdownUnit(UNIT, log, signal)
   } catch (err) {
     log.warn({ err }, `cannot listen on ${SOCKET}: a reboot on the host will not wait for traffic to leave`)
   }
@@ -64,11 +69,40 @@ export async function serveDepartures(options: DepartureOptions, signal: AbortSi
   server.close()
 }
 
-/** A power-off does not wait: a hypervisor or a UPS may cut the power before the pods have stopped. */
-async function departIfRebooting(options: DepartureOptions, signal: AbortSignal): Promise<void> {
+/** A power-off does not wait: a hypervisor or a UPS may cut the power before the pods have stopped. Never rejects. */
+async function holdShutdown(connection: Socket, options: ServerOptions, signal: AbortSignal): Promise<void> {
+  const { retract, log } = options
+  try {
+    if (!(await isRebootQueued(signal))) return
+    await depart(options, signal)
+  } catch (err) {
+    log.warn({ err }, 'the machine reboots without waiting for its traffic to leave')
+  } finally {
+    connection.destroy()
+  }
+  if (!(await awaitCancellation(isRebootQueued, signal))) return
+  log.info('the reboot was canceled: the machine takes traffic again')
+  retract()
+  await ensureShutdownUnit(UNIT, log, signal)
+}
+
+async function isRebootQueued(signal: AbortSignal): Promise<boolean> {
   const args = ['list-jobs', '--no-legend', ...REBOOT_TARGETS]
-  const { stdout } = await run('systemctl', args, { timeoutMs: SYSTEMCTL_MS, signal })
-  if (REBOOT_TARGETS.some((target) => stdout.includes(target))) await depart(options, signal)
+  const jobs = await runOrThrow('systemctl', args, { timeoutMs: SYSTEMCTL_MS, signal })
+  return REBOOT_TARGETS.some((target) => jobs.includes(target))
+}
+
+/** Resolves with true if the reboot is canceled, as by `systemctl cancel`, and with false when the agent stops. */
+export async function awaitCancellation(
+  isQueued: (signal: AbortSignal) => Promise<boolean>,
+  signal: AbortSignal,
+  intervalMs = CANCELLATION_POLL_MS,
+): Promise<boolean> {
+  while (await sleep(systemClock, intervalMs, signal)) {
+    const isStillQueued = await isQueued(signal).catch(() => true)
+    if (!isStillQueued) return true
+  }
+  return false
 }
 
 /** Rejects if no API server answers. */

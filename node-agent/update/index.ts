@@ -84,8 +84,8 @@ export function machineUpdates(options: UpdatesOptions): MachineUpdates {
     name: 'updates',
     onMachineChange: observer.onMachineChange,
     start: async (signal) => {
-      const { onState, announce } = createStateReporter(options.onState)
-      const departure = { ...options, machine: observer.machine, announce }
+      const { onState, announce, retract } = createStateReporter(options.onState)
+      const departure = { ...options, machine: observer.machine, announce, retract }
       const departures = isAgentService() && serveDepartures(departure, signal)
       await Promise.all([run({ ...options, onState }, observer, signal), departures])
     },

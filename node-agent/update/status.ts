@@ -34,8 +34,9 @@ export function unsupportedState(unsupportedReason: string): UpdateState {
 
 export interface StateReporter {
   readonly onState: (state: UpdateState) => void
-  /** Reports the phase Rebooting from now on. Returns false if an update is rebooting the machine itself. */
+  /** Reports the phase Rebooting until `retract`. Returns false if an update is rebooting the machine itself. */
   readonly announce: () => boolean
+  readonly retract: () => void
 }
 
 export function createStateReporter(report: (state: UpdateState) => void): StateReporter {
@@ -51,6 +52,10 @@ export function createStateReporter(report: (state: UpdateState) => void): State
       isAnnounced = true
       report({ ...last, update: { ...last.update, phase: 'Rebooting', message: 'a reboot was requested on the host' } })
       return true
+    },
+    retract: () => {
+      isAnnounced = false
+      if (last !== undefined) report(last)
     },
   }
 }
