@@ -17,7 +17,7 @@ import {
   Subnet,
   Unit,
 } from '../../../crds/index.ts'
-import { isIsolated } from '../../../crds/machine/network-isolation.ts'
+import { isIsolated, isOutsidePodNetwork } from '../../../crds/machine/network-isolation.ts'
 import { contains, parseRange } from '../../../crds/subnet/ipv4-range.ts'
 import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
 import {
@@ -42,6 +42,7 @@ import { listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { matchesNoMachine, noMatchingMachine } from './daemon-set.ts'
 import { withPortConflicts } from './load-balancer.ts'
+import { checkMachine } from './machine.ts'
 import { type CheckedEndpoint, findBrokenEndpoints, hasSelector, traceManualOutage } from './manual-endpoints.ts'
 import { checkPod } from './pod.ts'
 import { judgeProxyReports } from './proxy-failures.ts'
@@ -172,13 +173,22 @@ async function checkOutage(snapshot: ServiceSnapshot, { because }: Explanation, 
   const backends: HealthResult[] = [...workloads]
   for (const pod of pods) backends.push(await checkPod(pod, view))
   for (const unit of units) backends.push(await checkUnit(unit, view))
-  const failure = firstFailure(backends)
+  const failure = firstFailure([...backends, ...listNetworkFailures(snapshot, view)])
   if (failure) return { ...failure, affected: undefined, isDown: true }
   if (isAnyProgressing(backends) || because.includes(ENDPOINTS_PENDING.description)) return PROGRESSING
   const isStopped =
     pods.length === 0 && units.every(({ spec }) => spec.desiredState !== 'launched' || spec.replicas === 0)
   if (backends.length > 0 && isStopped) return HEALTHY
   return noEndpoints(service, because, view)
+}
+
+/** The failures of the backends' machines that are outside the pod network. The backends themselves are healthy. */
+function listNetworkFailures({ pods, units, machines }: ServiceSnapshot, view: View): HealthResult[] {
+  const hosts = new Set([...pods.map(({ spec }) => spec.nodeName), ...units.map(({ spec }) => spec.machineName)])
+  return machines
+    .filter((machine) => hosts.has(machine.metadata.name) && isOutsidePodNetwork(machine))
+    .map((machine) => checkMachine(machine, view))
+    .filter(({ cause }) => cause?.reason === 'NetworkNotReady')
 }
 
 async function checkManualEndpoints(

@@ -106,6 +106,19 @@ test('the Ingress is down only if no proxy reaches an endpoint, and is one notif
   )
 })
 
+test('an isolated machine at either end is the only problem', async () => {
+  const isolation = { phase: 'Isolated', reason: 'PodNetwork', message: 'no reply', failures: 1, failedAt: ago(120) }
+  for (const name of ['m1', 'm2']) {
+    const { report } = await assessFirst(objectsOf({ report: SILENT, [name]: { isolation } }))
+    const findings = [...observe(report, () => ago(3_600)).findings.values()]
+    const causes = findings.filter(({ object }) => object.kind !== 'ControlPlane').map(({ cause }) => cause)
+    assert.equal(
+      causes.map(({ object, reason }) => `${object.name} ${reason}`),
+      [`${name} NetworkNotReady`],
+    )
+  }
+})
+
 test('a tenant gets the report, also where a hidden machine is at fault, and nothing of other namespaces', async () => {
   const failedBackends = [failure(SILENT), failure({ service: 'secret/web', address: '10.244.1.99' })]
   const [diagnoser] = createTestDiagnoser(objectsOf({ m2: { failedBackends, conditions: [READY, PROXY, NO_NETWORK] } }))
