@@ -1,5 +1,5 @@
 /** Finds each machine's fault, and decides from the reports of the whole fleet whether to believe it. Pure. */
-import { type Isolation, LINK_SYMPTOMS, type PeerLink } from '../../crds/machine/isolation.ts'
+import { type Isolation, LINK_SYMPTOMS, type PeerLink, PROBED_PEERS } from '../../crds/machine/isolation.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { describeFault, findDiskFailure } from '../../crds/machine/machine-faults.ts'
 import {
@@ -42,6 +42,12 @@ interface Evidence extends Pick<Isolation, 'reason' | 'message'> {
   readonly minVoters: number
 }
 
+interface Panel {
+  readonly witnesses: readonly ConnectivityReport[]
+  /** The fleet is so small that each machine probes all others. */
+  readonly isFullyProbed: boolean
+}
+
 /** One report may describe a single broken link, which is the fault of neither end. */
 const MIN_WITNESSES = 2
 
@@ -61,7 +67,8 @@ export function readConnectivity(machine: Readonly<Machine>): Connectivity {
 export function findFaults(reports: readonly ConnectivityReport[], stableMs: number): Findings {
   const running = reports.filter(({ connectivity }) => connectivity !== 'down')
   const witnesses = running.filter((report) => isStablyConnected(report, stableMs) && hasWorkingLink(report.machine))
-  const evidence = new Map(reports.map((report) => [report, findEvidence(report, witnesses, stableMs)]))
+  const panel: Panel = { witnesses, isFullyProbed: reports.length - 1 <= PROBED_PEERS }
+  const evidence = new Map(reports.map((report) => [report, findEvidence(report, panel, stableMs)]))
   const healthy = running.filter((report) => evidence.get(report) === undefined)
   // Voters must be stable, or the last machine to recover from a fleet-wide fault would be blamed.
   const connected = healthy.filter((report) => isStablyConnected(report, stableMs))
@@ -85,11 +92,7 @@ export function findFaults(reports: readonly ConnectivityReport[], stableMs: num
   return { faults, isFleetWide: !isLastMember && members.every((report) => evidence.get(report) !== undefined) }
 }
 
-function findEvidence(
-  report: ConnectivityReport,
-  witnesses: readonly ConnectivityReport[],
-  stableMs: number,
-): Evidence | undefined {
+function findEvidence(report: ConnectivityReport, panel: Panel, stableMs: number): Evidence | undefined {
   const { machine, connectivity, ageMs } = report
   if (connectivity === 'down') {
     const isLost = isMarkedUnknown(machine) && !holdsRebootLock(machine)
@@ -97,7 +100,7 @@ function findEvidence(
   }
   const disk = findDiskFailure(machine)
   if (disk) return { reason: 'DiskFailure', message: `it ${describeFault(disk)}`, minVoters: 1 }
-  const testimony = findTestimony(machine, witnesses)
+  const testimony = findTestimony(report, panel)
   if (testimony) return { reason: 'PodNetwork', message: testimony, minVoters: MIN_WITNESSES }
   if (connectivity !== 'disconnected') return undefined
 
@@ -109,11 +112,14 @@ function findEvidence(
 }
 
 /** Needs no delay, because each witness has just reached another machine, which rules out a fleet-wide fault. */
-function findTestimony(machine: Readonly<Machine>, witnesses: readonly ConnectivityReport[]): string | undefined {
+function findTestimony({ machine, connectivity }: ConnectivityReport, panel: Panel): string | undefined {
+  const { witnesses, isFullyProbed } = panel
   // The fleet has then split into groups, and either may be the one that has the clients.
   if (hasWorkingLink(machine)) return undefined
+  // The same is true if it probes other machines than the witnesses, and all of those answer.
+  const reachesOwnGroup = !isFullyProbed && connectivity === 'connected' && machine.status?.peerLinks === undefined
   const isExcused = (state: PeerLink['state']): boolean =>
-    state === 'Working' || (state === 'Flapping' && holdsRebootLock(machine))
+    state === 'Working' || (state === 'Silent' && reachesOwnGroup) || (state === 'Flapping' && holdsRebootLock(machine))
   const failures = witnesses.flatMap(({ machine: { metadata, status } }) => {
     const link = status?.peerLinks?.find(({ machineName }) => machineName === machine.metadata.name)
     return link && !isExcused(link.state) ? [{ witness: metadata.name, state: link.state }] : []

@@ -25,6 +25,9 @@ export const Isolation = z.strictObject({
 })
 export type Isolation = z.output<typeof Isolation>
 
+/** Each machine probes this many others, so that the cost of probing does not grow with the fleet. */
+export const PROBED_PEERS = 3
+
 export const PeerLink = z.strictObject({
   machineName: z.string().describe('Name of the probed machine.'),
   state: z

@@ -5,6 +5,7 @@
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
+import { PROBED_PEERS } from '../../../crds/machine/isolation.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { LARGE_PACKETS_DROPPED, NETWORK_READY, PEERS_UNREACHABLE } from '../../../crds/machine/network-isolation.ts'
 import { SERVICE_RANGE_OVERLAP } from '../../../crds/subnet/service-range.ts'
@@ -44,8 +45,6 @@ interface TrackedPeer extends PeerRecord {
   readonly renewedAtMs?: number
 }
 
-/** The cost of probing does not grow with the fleet. */
-const SAMPLE_SIZE = 3
 /** Random loss rarely causes a first outage, and hardly ever a longer one soon after it. */
 const OUTAGE = { firstMisses: 2, secondMisses: 3, windowMs: 60_000 }
 /** The report outlasts the outage, which may also have stopped the controllers that judge it. */
@@ -73,8 +72,8 @@ export function createPeers(client: ApiReader) {
         )
       const from = offset % Math.max(1, peers.length)
       const rotated = [...peers.slice(from), ...peers.slice(0, from)]
-      const sample = rotated.slice(0, SAMPLE_SIZE)
-      const others = rotated.slice(SAMPLE_SIZE)
+      const sample = rotated.slice(0, PROBED_PEERS)
+      const others = rotated.slice(PROBED_PEERS)
       const isSilent = sample.every(({ name }) => (tracked.get(name)?.misses ?? 0) > 0)
       extra = isSilent && others.length > 0 ? others[extraCount++ % others.length] : undefined
       return extra ? [...sample, extra] : sample
@@ -85,7 +84,7 @@ export function createPeers(client: ApiReader) {
       )
       tracked = new Map(records.map((record) => [record.name, record]))
       const isUseless = ({ misses, renewals }: TrackedPeer) => misses >= 2 * FAILURE_THRESHOLD && renewals === 0
-      if (records.slice(0, SAMPLE_SIZE).every(isUseless)) offset += 1
+      if (records.slice(0, PROBED_PEERS).every(isUseless)) offset += 1
       if (records.some(({ isReached }) => isReached) || records.every(isDown)) isAwaitingFirstResult = false
       return records
     },

@@ -113,6 +113,16 @@ for (const [name, fleet, expected] of CASES)
     assert.is(actions.map((action) => `${action.do} ${action.machine.metadata.name}`).join(), expected)
   })
 
+test('a split of a large fleet does not isolate the first machine of a group, which probes only its own', () => {
+  const otherGroup = witnesses('Silent')
+  const planFor = (first: State): string[] => {
+    const reports = [first, ...otherGroup, OK, OK, OK].map(buildReport)
+    return plan(reports, DELAYS, NOW).map((action) => `${action.do} ${action.machine.metadata.name}`)
+  }
+  assert.equal(planFor(OK), [])
+  assert.equal(planFor({ ...SILENT, links: { m4: 'Silent' }, ageMs: 0 }), ['isolate m1'])
+})
+
 /** One of three machines over time. Only its record carries over between rounds, as after a change of the leader. */
 class History {
   isolation: Isolation | undefined
