@@ -17,7 +17,7 @@ import {
   observeBudget,
   recordDisruptions,
 } from '../../lib/workloads/disruption.ts'
-import { type FindMachine, isUnitCutOff } from '../../lib/workloads/reachability.ts'
+import { describeCutOff, type FindMachine, isUnitCutOff } from '../../lib/workloads/reachability.ts'
 import { isRunningUnready, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { FindReplicas } from './last-replica.ts'
 
@@ -112,7 +112,7 @@ function allowanceOfSet(
   const most = maxUnavailableOf(parent.spec.maxUnavailable, desired)
   const unavailable = Math.max(0, desired - available)
   const cutOff = children.filter((child) => isUnitAvailable(child) && isUnitCutOff(child, findMachine))
-  const cause = describeCause(children.find(isRunningUnready), cutOff[0])
+  const cause = describeCause(children.find(isRunningUnready), cutOff[0], findMachine)
   return {
     label: `${name} allows ${most} unavailable and has ${unavailable + cutOff.length}${cause}`,
     cutOff: cutOff.length,
@@ -121,9 +121,13 @@ function allowanceOfSet(
   }
 }
 
-function describeCause(unready: Readonly<Unit> | undefined, cutOff: Readonly<Unit> | undefined): string {
+function describeCause(
+  unready: Readonly<Unit> | undefined,
+  cutOff: Readonly<Unit> | undefined,
+  findMachine: FindMachine,
+): string {
   if (unready) return `: ${unready.metadata.name} is not ready on ${unready.status?.machineName}`
-  return cutOff ? `: ${cutOff.metadata.name} is outside the pod network on ${cutOff.spec.machineName}` : ''
+  return cutOff ? `: ${describeCutOff(cutOff.metadata.name, cutOff.spec.machineName, findMachine)}` : ''
 }
 
 /** Whether instances are about to be updated. A stalled rollout does not count. */

@@ -6,7 +6,7 @@
 import { controllerOf } from '../../crds/kind/owners.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
-import { type FindMachine, isPodCutOff } from '../../lib/workloads/reachability.ts'
+import { describeCutOff, type FindMachine, isPodCutOff } from '../../lib/workloads/reachability.ts'
 import { isCountedAsActive, remainingWarmUpMs } from '../../lib/workloads/replacement.ts'
 
 export interface Replicas {
@@ -65,6 +65,6 @@ function describeAwaited(others: readonly Readonly<Pod>[], findMachine: FindMach
   const unready = others.find((pod) => pod.spec.nodeName && !isPodAvailable(pod))
   if (unready !== undefined) return `${unready.metadata.name} is not ready on ${unready.spec.nodeName}`
   const cutOff = others.find((pod) => isPodCutOff(pod, findMachine))
-  if (cutOff !== undefined) return `${cutOff.metadata.name} is outside the pod network on ${cutOff.spec.nodeName}`
+  if (cutOff !== undefined) return describeCutOff(cutOff.metadata.name, cutOff.spec.nodeName, findMachine)
   return others.some(isUnschedulable) ? undefined : 'no replacement has started yet'
 }

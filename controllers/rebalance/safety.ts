@@ -31,7 +31,7 @@ function checkReplicas(fleet: SimulatedFleet, workload: Workload, move: Move): s
   const { replicas } = workload
   const others = replicas.filter((replica) => !move.group.includes(replica))
   if (!others.some(isWorkloadAvailable)) return 'it is the only ready replica'
-  if (others.every((replica) => fleet.isCutOff(replica))) return 'its other replicas are outside the pod network'
+  if (others.every((replica) => fleet.isCutOff(replica))) return 'its other replicas are on isolated machines'
   const isComplete = replicas.length >= desiredReplicas(fleet, workload) && replicas.every(isWorkloadAvailable)
   if (!isComplete) return 'not all of its replicas are ready and up to date'
   if (others.every(({ machine }) => machine === move.to)) return 'all of its replicas would share one machine'

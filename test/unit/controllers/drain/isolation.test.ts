@@ -4,7 +4,7 @@ import { type BudgetLookups, createBudget } from '../../../../controllers/drain/
 import { createLastReplicaGuard } from '../../../../controllers/drain/last-replica.ts'
 import { sortForDeletion } from '../../../../controllers/workloads/shared/pods.ts'
 import type { Machine, Pod, PodDisruptionBudget, Unit } from '../../../../crds/index.ts'
-import { isolated } from '../../../support/objects/network-conditions.ts'
+import { isolated, withIsolation } from '../../../support/objects/network-conditions.ts'
 import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('disruptions while m3 is isolated')
@@ -49,6 +49,22 @@ test('a drain keeps the last reachable instance of a unit, and may move the othe
   const inSet = { setOf: () => ({ parent, children: () => UNITS }) }
   assert.match(claimUnit('m1', inSet), 'web@m3 is outside the pod network on m3')
   assert.is(claimUnit('m3', inSet), 'allowed')
+})
+
+test('a drain says why it does not count a replica', () => {
+  const parent = { metadata: { name: 'web@' }, spec: { replicas: 2 } } as Unit
+  for (const [isolation, state] of [
+    [{ phase: 'HeldBack' }, 'held back after a failure'],
+    [{ reason: 'DiskFailure' }, 'out of service'],
+  ] as const) {
+    const lookups: BudgetLookups = {
+      ...LOOKUPS,
+      findMachine: (name) => (name === 'm3' ? withIsolation(machine(name), isolation) : machine(name)),
+      setOf: () => ({ parent, children: () => UNITS }),
+    }
+    assert.match(createLastReplicaGuard(lookups).claim([podOn('m1')]) ?? '', `web-m3 is ${state} on m3`)
+    assert.match(claimUnit('m1', lookups), `web@m3 is ${state} on m3`)
+  }
 })
 
 test('a budget does not count the isolated replica, but still protects it', () => {
