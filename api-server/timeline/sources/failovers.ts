@@ -92,12 +92,16 @@ function toArrival(workload: Readonly<ApiObject>, machine: string | undefined): 
 export const dnsWithdrawals: Detector<DNSName> = {
   kind: DNSName,
   isRelevant: () => true,
-  detect: (before, name) => {
+  detect: (before, name, related) => {
+    const describeFailure = (machineName: string): string =>
+      isIsolated(related.find(Machine, machineName) as Machine | undefined)
+        ? `${machineName} was taken out of service`
+        : `the proxy on ${machineName} failed`
     const common = { type: 'Failover', object: toRef(name) } as const
     const withdrawn = (name.status?.withdrawn ?? [])
       .filter(({ address }) => before.status?.addresses?.includes(address))
       .map(({ address, planned, machineName = address }): Finding => {
-        const cause = planned ? 'its machine is leaving or about to reboot' : `the proxy on ${machineName} failed`
+        const cause = planned ? 'its machine is leaving or about to reboot' : describeFailure(machineName)
         return { ...common, reason: 'AddressWithdrawn', summary: `stopped pointing to ${address}`, cause }
       })
     const restored = (before.status?.withdrawn ?? [])
