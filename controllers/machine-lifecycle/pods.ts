@@ -42,7 +42,9 @@ export interface PodAction {
   readonly do: 'doubt' | 'displace' | 'replace' | 'remove' | 'unblock'
   readonly pod: Readonly<Pod>
   readonly reason: string
-  /** Set if the machine is not lost. Its agent then keeps reporting the pod's readiness. */
+  /** The machine is not lost, so its agent keeps reporting the pod's phase and readiness. */
+  readonly isAgentReporting?: boolean
+  /** By default, that of a lost machine. */
   readonly eventReason?: string
 }
 
@@ -113,10 +115,8 @@ export function applyToPod(
   now: Date,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const message = action.reason
-  const conditions = action.eventReason
-    ? action.pod.status?.conditions
-    : buildUnreadyConditions(action.pod, message, now)
+  const { reason: message, isAgentReporting = false } = action
+  const conditions = isAgentReporting ? action.pod.status?.conditions : buildUnreadyConditions(action.pod, message, now)
   const pod = { ...action.pod, status: { ...action.pod.status, conditions } }
   return writeUnlessChanged(async () => {
     const { name, namespace = '', resourceVersion } = pod.metadata
@@ -133,11 +133,8 @@ export function applyToPod(
     }
     const eviction = { reason: 'DeletionByTaintManager', message } as const
     if (action.do === 'displace') {
-      const status = withDisruptionTarget(
-        { conditions, ...(!action.eventReason && { phase: 'Unknown' }) },
-        eviction,
-        now,
-      )
+      const observed: PodStatus = isAgentReporting ? { conditions } : { conditions, phase: 'Unknown' }
+      const status = withDisruptionTarget(observed, eviction, now)
       const body = { metadata: { resourceVersion }, status }
       await client.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal })
     } else if (action.do === 'remove')

@@ -81,7 +81,9 @@ export function planMoves(occupants: Occupants, candidates: Candidates, fleet: S
   const keepsHolder = isNetworkFault(machine)
   return {
     actions: unitGroups.flat().map((unit): Action => ({ do: 'release', unit, machine: name, keepsHolder, ...cause })),
-    ofPods: pods.map((pod): PodAction => ({ do: mayRunTwice(pod) ? 'displace' : 'replace', pod, ...cause })),
+    ofPods: pods.map(
+      (pod): PodAction => ({ do: mayRunTwice(pod) ? 'displace' : 'replace', pod, isAgentReporting: true, ...cause }),
+    ),
   }
 }
 

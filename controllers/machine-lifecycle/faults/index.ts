@@ -90,7 +90,7 @@ function findDuePods(machine: Readonly<Machine>, round: Round): PodAction[] {
   return pods.inGroup(machineOfPod, name).flatMap((pod): PodAction[] => {
     const remedy = planPod(pod, context)
     const isDue = remedy !== undefined && observe(`${remedy.do} ${pod.metadata.uid}`) >= remedy.afterMs
-    return isDue ? [{ do: remedy.do, pod, reason, eventReason: EVENT_REASON }] : []
+    return isDue ? [{ do: remedy.do, pod, reason, isAgentReporting: true, eventReason: EVENT_REASON }] : []
   })
 }
 
