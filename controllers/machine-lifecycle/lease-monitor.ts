@@ -54,7 +54,7 @@ interface LateRenewal {
  * goes stale after the last has been silent for three quarters of a lease.
  */
 const SILENT_SHARE = 0.55
-/** Fewer late machines are a fault of their own. */
+/** The fleet counts as busy if this many machines renew late. With fewer, the cause is probably on those machines. */
 const BUSY_MACHINES = 3
 const BUSY_PERIOD_MS = 60_000
 /** A busy fleet allows this multiple of the silence that its late machines have shown. */
@@ -121,7 +121,10 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
   }
 }
 
-/** Returns the machine's latest renewal that was late. A much longer silence was a failure, which says nothing of load. */
+/**
+ * Returns the machine's latest late renewal, which may be the one at `nowMs`. A renewal after `MAX_BUSY_LEASES` or more
+ * does not count: the machine was down, so its silence is no measure of the fleet's load.
+ */
 function noteLateRenewal(
   { expiryStartMs, durationMs, lateRenewal }: LeaseRecord,
   nowMs: number,
