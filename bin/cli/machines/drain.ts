@@ -189,7 +189,8 @@ export async function cordon(session: Session, words: readonly string[]): Promis
 export async function uncordon(session: Session, words: readonly string[]): Promise<void> {
   for (const name of words.map(machineNameOf)) {
     const { machine, isChanged } = await changeSpec(session, name, uncordonPatch)
-    await session.out.line(`machine/${name} ${isChanged ? 'uncordoned' : 'was not cordoned'}`)
+    const endsHoldBack = machine.status?.isolation?.phase === 'HeldBack'
+    await session.out.line(`machine/${name} ${isChanged || endsHoldBack ? 'uncordoned' : 'was not cordoned'}`)
     await declareRepaired(session, machine)
   }
 }

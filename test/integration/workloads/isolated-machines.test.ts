@@ -120,9 +120,10 @@ step('a second failure holds it back, and the status and the timeline say why', 
 })
 
 step('uncordon ends the hold-back, and clears the count', async () => {
-  await run('uncordon', 'm1')
+  assert.is(await run('uncordon', 'm1'), 'machine/m1 uncordoned\n')
   await until(async () => !isIsolated(await fleet.admin.get(Machine, 'm1')), { what: 'm1 is in service' })
   assert.is((await fleet.admin.get(Machine, 'm1')).status?.isolation?.failures, 0)
+  assert.is(await run('uncordon', 'm1'), 'machine/m1 was not cordoned\n')
   await untilMatches(() => listReadyMachines('all'), /^m1,/, {})
   assert.equal(await listStayingPods(), stayingPods)
 })
