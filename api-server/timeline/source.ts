@@ -13,7 +13,7 @@ export interface NewEntry extends TimelineEntry {
   readonly namespaceUid?: string | undefined
   /** Replaces the description for users who may not read the whole fleet. */
   readonly forTenants?: Description | undefined
-  /** Replaces the cause for users who may list the namespace's Secrets. It names keys, and never values. */
+  /** Replaces the cause for users who may list the namespace's Secrets. It quotes no Secret's values. */
   readonly secretCause?: string | undefined
 }
 

@@ -12,12 +12,13 @@ import { controllerKind } from '../../../lib/workloads/owner-references.ts'
 import { type Detector, type Finding, findWorkload, toRef } from './detector.ts'
 import { describeOffense, findOffense } from './offenses.ts'
 
-type Failure = Pick<Finding, 'reason' | 'summary' | 'cause' | 'start'>
+type Failure = Pick<Finding, 'reason' | 'summary' | 'cause' | 'secretCause' | 'start'>
 
 interface Exit {
   readonly container: string
   readonly exitCode: number
   readonly reason?: string | undefined
+  readonly message?: string | undefined
   readonly startedAt?: string | null | undefined
   readonly finishedAt?: string | null | undefined
 }
@@ -72,7 +73,9 @@ export const failedJobs: Detector<Job> = {
     // The pods of a Job that exceeds its deadline are killed, so their exit codes are not the cause.
     const exit = failed.reason === 'DeadlineExceeded' ? undefined : findJobExit(job, related)
     const cause = exit?.cause ?? `job/${job.metadata.name}: ${failed.message ?? failed.reason}`
-    return [{ type: 'Problem', object: toRef(workload), reason: JOB_FAILED, summary, cause }]
+    return [
+      { type: 'Problem', object: toRef(workload), reason: JOB_FAILED, summary, cause, secretCause: exit?.secretCause },
+    ]
   },
 }
 
@@ -98,7 +101,7 @@ async function explainExit(pod: Readonly<Pod>, exit: Exit, related: RelatedObjec
   const workload = `${metadata.namespace}/${owner?.kind}/${owner?.name}`
   const isSignaled = SIGNAL_EXIT_CODES.includes(exitCode)
   const offense = await findOffense({ workload, container, machine: spec.nodeName, time, isSignaled }, related)
-  return offense ? { ...failure, ...describeOffense(`pod ${metadata.name}`, offense) } : failure
+  return offense ? { start: failure.start, ...describeOffense(`pod ${metadata.name}`, offense) } : failure
 }
 
 /** Just before a restart, the status shows the exit before the latest one again. */
@@ -128,12 +131,28 @@ function listFailedExits({ status }: Readonly<Pod>): Exit[] {
     .filter(({ exitCode, reason }) => exitCode !== 0 && reason !== RESIZED && !isInterruption(reason))
 }
 
-function describeExit({ metadata, spec }: Readonly<Pod>, { container, exitCode, reason, finishedAt }: Exit): Failure {
+function describeExit(pod: Readonly<Pod>, exit: Exit): Failure {
+  const { metadata, spec } = pod
+  const { container, exitCode, reason, finishedAt } = exit
   const subject = `container ${container} of pod ${metadata.name}`
   const start = finishedAt ?? undefined
-  if (reason !== OOM_KILLED.reason) return { ...CRASHED, start, cause: `${subject} exited with code ${exitCode}` }
+  if (reason !== OOM_KILLED.reason) {
+    const cause = `${subject} exited with code ${exitCode}`
+    const message = readTerminationMessage(pod, exit)
+    // A container may write anything there, and the entry has more readers than the pod.
+    return { ...CRASHED, start, cause, ...(message && { secretCause: `${cause}: ${message}` }) }
+  }
   const limit = spec.containers.find(({ name }) => name === container)?.resources?.limits?.memory
   return { ...OOM_KILLED, start, cause: `${subject} was OOMKilled${limit ? `; its memory limit is ${limit}` : ''}` }
+}
+
+/** The first line. Undefined if it may be the container's output, which the timeline does not store. */
+function readTerminationMessage({ spec }: Readonly<Pod>, { container, message = '' }: Exit): string | undefined {
+  const containers = [...(spec.initContainers ?? []), ...spec.containers]
+  const policy = containers.find(({ name }) => name === container)?.terminationMessagePolicy
+  if (policy === 'FallbackToLogsOnError') return undefined
+  const [firstLine = ''] = message.trim().split('\n')
+  return firstLine.replace(/\p{Cc}/gu, ' ').trim()
 }
 
 function findJobExit({ metadata }: Readonly<Job>, related: RelatedObjects): Failure | undefined {
