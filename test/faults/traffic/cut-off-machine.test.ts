@@ -193,6 +193,8 @@ step('its pod is no substitute for a reachable one in a disruption budget', asyn
 })
 
 step('it gets no new pods and stays isolated, also while its agent restarts', async () => {
+  // Its peers may have isolated it before it noticed the fault itself.
+  await waitForMachines(findDisconnection, 'm3')
   await runOn('m3', 'systemctl restart --no-block flotilla-agent')
   await waitForMachines(findDisconnection, '')
   // `machine add` makes the same check, and must not trust the agent's first report.
