@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { exampleBundle } from '../../bin/os/host/example.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Deployment, Event, Job, Namespace, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
+import { REPAIRED_ANNOTATION } from '../../crds/machine/isolation.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
@@ -223,6 +224,17 @@ export class Soak {
     if (unmet.length > 0) await this.saveObjects()
   }
 
+  /** The same machines fail in round after round, and a rollout would wait for hold-backs of up to ten minutes. */
+  async #endHoldBacks(): Promise<void> {
+    const { admin } = this.#fleet
+    const call = { timeoutMs: POLL_MS }
+    for (const { metadata, status } of (await admin.list(Machine, call)).items) {
+      if (status?.isolation?.phase !== 'HeldBack') continue
+      const body = { metadata: { annotations: { [REPAIRED_ANNOTATION]: status.isolation.failedAt } } }
+      await admin.patch(Machine, metadata.name, { type: 'merge', body, ...call })
+    }
+  }
+
   /** Call it right after the last fault. Each reboot of an update restarts the clock, because it disrupts the workloads. */
   async #converge(round: number, writable: readonly string[]): Promise<Recovery> {
     const { report, signal } = this.#options
@@ -230,6 +242,8 @@ export class Soak {
     const processes = desiredProcesses(this.#version, this.#release)
     const desired = { processes, jobs: [...this.#operator.submitted], writable, page: this.#version }
     for (let reportS = lastFaultS + REPORT_EVERY_S; ; await delay(POLL_MS, undefined, { signal })) {
+      // The servers may still be recovering, and the next poll tries again.
+      await this.#endHoldBacks().catch(() => undefined)
       const pages = await fetchPages(this.#fleet)
       const observed = { nowS: nowS(), lastFaultS, pages, runs: this.#runs(), acknowledged: this.#allAcknowledged() }
       const unmet = findUnmet(desired, observed)
