@@ -2,7 +2,7 @@
  * The network-isolation controller takes half-dead and flapping machines out of service. It owns `status.isolation` of
  * Machines, and the condition NetworkUnavailable, which repeats that verdict if the cause is the pod network.
  */
-import { type Isolation, isOutOfService, REPAIRED_ANNOTATION } from '../../crds/machine/isolation.ts'
+import { type Isolation, REPAIRED_ANNOTATION } from '../../crds/machine/isolation.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { findDiskFailure } from '../../crds/machine/machine-faults.ts'
 import { isIsolated, NETWORK_READY, NETWORK_UNAVAILABLE } from '../../crds/machine/network-isolation.ts'
@@ -22,7 +22,7 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { type Connectivity, type ConnectivityReport, readConnectivity } from './faults.ts'
-import { type Action, computeDelays, plan } from './plan.ts'
+import { type Action, computeDelays, needsCondition, plan } from './plan.ts'
 
 export interface NetworkIsolationOptions extends ControllerDeps {
   readonly client: Pick<ApiWriter, 'patch'>
@@ -66,6 +66,7 @@ function plannedFields(machine: Readonly<Machine>): unknown {
   const { metadata, status } = machine
   return [
     readConnectivity(machine),
+    isIsolated(machine),
     findCondition(status?.conditions, 'Ready')?.status,
     findDiskFailure(machine)?.reason,
     status?.peerLinks,
@@ -106,10 +107,9 @@ async function apply(options: NetworkIsolationOptions, action: Action, signal: A
   const { machine, isolation } = action
   const { name, resourceVersion } = machine.metadata
   const stored = machine.status?.conditions
-  const conditions =
-    isOutOfService(isolation) && isolation.reason === 'PodNetwork'
-      ? setCondition(stored, ISOLATED, clock.now())
-      : stored?.filter(({ type }) => type !== NETWORK_UNAVAILABLE)
+  const conditions = needsCondition(isolation)
+    ? setCondition(stored, ISOLATED, clock.now())
+    : stored?.filter(({ type }) => type !== NETWORK_UNAVAILABLE)
   const body = { metadata: { resourceVersion }, status: { conditions, isolation: toMergePatch(isolation) } }
   await client.patch(Machine, name, { type: 'merge', subresource: 'status', body, signal })
   const event = buildEvent(action)

@@ -54,9 +54,22 @@ export function plan(reports: readonly ConnectivityReport[], delays: Delays, now
   return reports.flatMap((report): Action[] => {
     const { machine } = report
     const context: Context = { fault: faults.get(machine.metadata.name), isFleetWide, delays, now }
-    const step = report.connectivity === 'down' ? planDown(machine, context) : planRunning(machine, context)
+    const change = report.connectivity === 'down' ? planDown(machine, context) : planRunning(machine, context)
+    const step = change ?? planConditionRepair(machine)
     return step ? [{ ...step, machine }] : []
   })
+}
+
+/** Whether a machine with this record has the condition NetworkUnavailable. */
+export function needsCondition(isolation: Isolation | undefined): boolean {
+  return isOutOfService(isolation) && isolation.reason === 'PodNetwork'
+}
+
+/** An agent writes the whole list of conditions from its cache, which can undo this controller's last write. */
+function planConditionRepair({ status }: Readonly<Machine>): Step | undefined {
+  const isolation = status?.isolation
+  const hasCondition = findCondition(status?.conditions, NETWORK_UNAVAILABLE) !== undefined
+  return isolation && hasCondition !== needsCondition(isolation) ? { do: 'record', isolation } : undefined
 }
 
 /** A machine that is down keeps its isolation, so that a reboot does not end it. */

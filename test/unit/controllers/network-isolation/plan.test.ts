@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ConnectivityReport, readConnectivity } from '../../../../controllers/network-isolation/faults.ts'
-import { computeDelays, plan } from '../../../../controllers/network-isolation/plan.ts'
+import { computeDelays, needsCondition, plan } from '../../../../controllers/network-isolation/plan.ts'
 import { REBOOT_LOCK_ANNOTATION } from '../../../../controllers/update/reboot-lock.ts'
 import { type Isolation, type PeerLink, REPAIRED_ANNOTATION } from '../../../../crds/machine/isolation.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
@@ -13,6 +13,8 @@ const test = suite('isolation of machines')
 interface State {
   readonly reason?: string
   readonly isolation?: Partial<Isolation> | undefined
+  /** Whether it has NetworkUnavailable. By default, that agrees with `isolation`. */
+  readonly hasCondition?: boolean
   readonly links?: Readonly<Record<string, PeerLink['state']>>
   readonly isDown?: boolean
   readonly hasFailedDisk?: boolean
@@ -38,6 +40,7 @@ function buildReport(state: State, index: number): ConnectivityReport {
   let built = machine(`m${index + 1}`, { ready: isDown ? 'Unknown' : 'True' })
   if (reason) built = reporting(built, reason)
   if (isolation) built = withIsolation(built, isolation)
+  if (state.hasCondition ?? needsCondition(built.status?.isolation)) built = isolated(built)
   const disk = { type: 'DiskFailure', status: 'True', reason: 'Hung', message: '', lastTransitionTime: '' } as const
   const conditions = [...(built.status?.conditions ?? []), ...(hasFailedDisk ? [disk] : [])]
   const peerLinks = links && Object.entries(links).map(([machineName, each]) => ({ machineName, state: each }))
@@ -181,6 +184,18 @@ test('a declared repair takes effect when the fault ends, and covers no later fa
   history.observe({ ...OK, annotations })
   assert.is(history.isolation?.phase, 'InService')
   assert.is(history.failAndRecover({ ...DISK, annotations }, { ...OK, annotations }), 35)
+})
+
+test("the condition is corrected after an agent's write of outdated conditions", () => {
+  const returned: State = { ...OK, isolation: { phase: 'InService', until: '2030-01-01T00:10:00Z' } }
+  for (const state of [
+    { ...returned, hasCondition: true },
+    { ...ISOLATED, hasCondition: false },
+  ]) {
+    const reports = [state, OK, OK].map(buildReport)
+    const actions = plan(reports, DELAYS, NOW).map((action) => [action.do, action.isolation])
+    assert.equal(actions, [['record', reports[0]?.machine.status?.isolation]])
+  }
 })
 
 test('the verdict of an earlier release is adopted', () => {
