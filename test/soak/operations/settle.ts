@@ -1,6 +1,7 @@
 /** Waits after a step until every application answers through every machine, and Flotilla reports nothing to wait for. */
 
 import { REPEATED_CRASHES } from '../../../crds/machine/host-crash.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
 import { type FleetReport, formatRef } from '../../../lib/diagnosis/report.ts'
 import { APPLICATIONS, SHOP, STORES, VOLUMES } from './applications.ts'
 import { backUp } from './kinds/data.ts'
@@ -53,6 +54,15 @@ async function repeatFailedBackups(operator: Operator, reported: Unsettled['repo
     await operator.achieve(`flotilla volume backup statefulset/pg -n ${SHOP}`)
 }
 
+/** The schedule crashes the same hosts again and again, so their hold-backs would outlast the wait. */
+async function endRepeatedHoldBacks(operator: Operator): Promise<void> {
+  const { items } = await operator.query<{ items: Machine[] }>('flotilla get machines')
+  for (const { metadata, status } of items) {
+    const isFlapping = status?.isolation?.phase === 'HeldBack' && status.isolation.failures > 1
+    if (isFlapping) await operator.achieve(`flotilla uncordon ${metadata.name}`)
+  }
+}
+
 /** Ignores the objects in `known`, which have already failed an earlier step. */
 export async function settle(operator: Operator, known: ReadonlySet<string>): Promise<Unsettled> {
   const { fleet } = operator.run
@@ -62,6 +72,7 @@ export async function settle(operator: Operator, known: ReadonlySet<string>): Pr
     const unanswered = await findUnanswered(operator)
     const isLate = Date.now() > endMs
     if (unanswered.length > 0 && !isLate) continue
+    await endRepeatedHoldBacks(operator)
     const reported = await findReported(operator)
     for (const object of known) reported.delete(object)
     if (reported.size === 0 || isLate) {
