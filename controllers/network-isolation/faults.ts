@@ -114,7 +114,7 @@ function findEvidence(report: ConnectivityReport, panel: Panel, stableMs: number
 /** Needs no delay, because each witness has just reached another machine, which rules out a fleet-wide fault. */
 function findTestimony({ machine, connectivity }: ConnectivityReport, panel: Panel): string | undefined {
   const { witnesses, isFullyProbed } = panel
-  // The fleet has then split into groups, and either may be the one that has the clients.
+  // If it reaches another machine, the fleet has split into groups, and either group may have the clients.
   if (hasWorkingLink(machine)) return undefined
   // The same is true if it probes other machines than the witnesses, and all of those answer.
   const reachesOwnGroup = !isFullyProbed && connectivity === 'connected' && machine.status?.peerLinks === undefined

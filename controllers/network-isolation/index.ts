@@ -76,8 +76,8 @@ function plannedFields(machine: Readonly<Machine>): unknown {
 }
 
 /**
- * Measures the age of each report on this process's clock, because those of the machines may be wrong. Only a new leader
- * relies on them, since the failure that it has to judge is often that of its predecessor.
+ * Measures the age of each report on this process's clock, because the machines' clocks may be wrong. A new leader
+ * starts from the timestamps of the conditions, so that it can judge the failure of its predecessor's machine at once.
  */
 function createObserver(clock: Clock): (machines: readonly Readonly<Machine>[]) => ConnectivityReport[] {
   let transitions = new Map<string, { readonly connectivity: Connectivity; readonly atMs: number }>()

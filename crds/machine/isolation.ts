@@ -53,7 +53,7 @@ export function isDeclaredRepaired(isolation: Isolation | undefined): boolean {
   return isolation?.phase === 'InService' && isolation.failures === 0
 }
 
-/** A predicate for the name of a HeldBack machine. */
+/** Completes a sentence that starts with the name of a HeldBack machine. */
 export function describeHoldBack({ until, failures }: Isolation): string {
   const count = failures === 1 ? 'a failure' : `${failures} recent failures`
   return `is held back until ${until}, after ${count}`

@@ -28,8 +28,8 @@ export function isReplica(pod: Readonly<Pod>): boolean {
 }
 
 /**
- * The replica was evicted from a lost or isolated machine but not deleted, so that it can serve again if the machine returns. Its
- * controller replaces it, and deletes it when the replacement is available.
+ * The replica was evicted from a lost or isolated machine but not deleted, so that it can serve again if the machine
+ * returns. Its controller replaces it, and deletes it when the replacement is available.
  */
 export function isDisplaced(pod: Readonly<Pod>): boolean {
   return findDisruptionTarget(pod.status)?.reason === 'DeletionByTaintManager' && isActive(pod) && isReplica(pod)

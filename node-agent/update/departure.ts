@@ -43,7 +43,7 @@ const MAX_WAIT_MS = WITHDRAWAL_MS + MAX_TTL_SECONDS * 1_000
 
 const UNIT_PROPERTIES = [
   'Description=Takes traffic off this machine before a reboot (Flotilla)',
-  // multi-user.target stands for all enabled services, such as the API server and SSH.
+  // Ordering it after multi-user.target keeps all enabled services running, such as the API server and SSH.
   `After=multi-user.target ${AGENT_UNIT} ${ORDER_UNIT} ${PROXY_SERVICE}`,
   `ExecStop=-"${process.execPath}" -e net.connect(process.argv[1]).resume() ${SOCKET}`,
   `TimeoutStopSec=${MAX_WAIT_MS / 1_000}`,

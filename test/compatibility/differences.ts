@@ -42,7 +42,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       path: 'test/integration/team/fleet-facts.test.ts',
       test: 'every authenticated user reads the same facts, without the account or the namespaces of a zone',
       failure: '"ClaimFiles"',
-      reason: 'The list of the features of the server has one more entry.',
+      reason: 'The list of the features of the server has more entries.',
     },
   ],
 }

@@ -11,8 +11,9 @@ import { toleratedSeconds } from './taints.ts'
 type Need = 'required' | 'preferred'
 
 /**
- * An isolated machine gets no new pods, except those that tolerate it. A machine that is held back, or only reports a
- * fault, is the last choice. Neither a pod with data there nor a probe that fails everywhere must stop scheduling.
+ * A machine outside the pod network gets no new pods, except those that tolerate it. A machine that is held back, or
+ * only reports a fault, is the last choice. Pods can thus still start where their data is, and a probe that fails
+ * everywhere does not stop scheduling.
  */
 export const podNetwork = createRule<Need>({
   name: 'podNetwork',

@@ -100,7 +100,7 @@ for (const link of ['down', 'losing responses'] as const)
     assert.equal([leader.isLeader(), writes, leader.terms], [true, 1, 1])
   })
 
-test('a leader that renews its lease but cannot read is replaced, and continues if nobody takes over', async () => {
+test('a leader that renews its lease but cannot read is replaced, and continues if it has no standby', async () => {
   await using world = createWorld()
   const leader = world.contend('a')
   await world.clock.advance(0)
