@@ -6,7 +6,7 @@ import { isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.t
 import { awaitsReplacement, isCountedAsActive } from '../../lib/workloads/replacement.ts'
 import { mayRunTwice, type OverlapSources } from '../machine-lifecycle/overlap.ts'
 import { limitsOf } from '../workloads/deployment/sizes.ts'
-import { REPLICA_FAILURE } from '../workloads/replica-set/plan.ts'
+import { type PodSet, REPLICA_FAILURE } from '../workloads/replica-set/plan.ts'
 
 export interface StartFirstContext extends Pick<BudgetContext, 'find'>, Pick<OverlapSources, 'claims'> {
   /** The budgets that select the pod. */
@@ -44,10 +44,15 @@ function allowsDisruption({ status }: Readonly<PodDisruptionBudget>): boolean {
   return (status?.disruptionsAllowed ?? 0) > 0
 }
 
-function canPlaceReplacement({ spec, status }: Readonly<ReplicaSet>, replicas: readonly Readonly<Pod>[]): boolean {
-  const cannotCreate = status?.conditions?.some(({ type }) => type === REPLICA_FAILURE)
-  const isPinned = Boolean(spec.template?.spec?.nodeName)
-  return !cannotCreate && !isPinned && !replicas.filter(isCountedAsActive).some(isUnschedulable)
+/** False once it is known that no further pod of the set can start beside `replicas`. */
+export function canPlaceReplacement(set: Readonly<PodSet>, replicas: readonly Readonly<Pod>[]): boolean {
+  const cannotCreate = set.status?.conditions?.some(({ type }) => type === REPLICA_FAILURE)
+  return !cannotCreate && !isPinned(set) && !replicas.filter(isCountedAsActive).some(isUnschedulable)
+}
+
+/** Its pods bypass the scheduler, so a replacement would return to the same machine. */
+export function isPinned({ spec }: Readonly<PodSet>): boolean {
+  return Boolean(spec.template?.spec?.nodeName)
 }
 
 /** Why the drain waits for a pod that starts first. */

@@ -1,5 +1,14 @@
 /** The evacuation controller moves stateless pods and units off isolated machines. It is idle while there are none. */
-import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
+import {
+  Machine,
+  PersistentVolume,
+  PersistentVolumeClaim,
+  Pod,
+  ReplicaSet,
+  type ReplicationController,
+  Unit,
+} from '../../../crds/index.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { ApiWriter } from '../../../lib/client/client.ts'
 import { distinctChanges, type Informer } from '../../../lib/client/informer.ts'
 import {
@@ -14,6 +23,7 @@ import { systemClock } from '../../../lib/time/clock.ts'
 import { machineOfPod } from '../../../lib/workloads/pod-state.ts'
 import { machinesOfUnit } from '../../../lib/workloads/unit-state.ts'
 import { SimulatedFleet } from '../../simulated-fleet.ts'
+import type { PodSet } from '../../workloads/replica-set/plan.ts'
 import type { LifecycleActions } from '../faults/index.ts'
 import { apply } from '../index.ts'
 import { mayRunTwice, type OverlapSources } from '../overlap.ts'
@@ -25,6 +35,8 @@ export interface EvacuationOptions extends ControllerDeps, Pick<OverlapSources, 
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly units: Pick<Informer<Unit>, 'list' | 'inGroup'>
   readonly pods: Pick<Informer<Pod>, 'list' | 'inGroup'>
+  readonly sets: Pick<Informer<ReplicaSet>, 'get'>
+  readonly controllers: Pick<Informer<ReplicationController>, 'get'>
   readonly claims: Pick<Informer<PersistentVolumeClaim>, 'get' | 'list'>
   readonly volumes: Pick<Informer<PersistentVolume>, 'list'>
 }
@@ -53,6 +65,12 @@ export function createEvacuation(options: EvacuationOptions): Runnable {
   ])
 }
 
+function findSet({ metadata }: Readonly<Pod>, { sets, controllers }: EvacuationOptions): Readonly<PodSet> | undefined {
+  const owner = controllerOf(metadata)
+  const informer = owner?.kind === ReplicaSet.kind ? sets : controllers
+  return owner && informer.get(`${metadata.namespace}/${owner.name}`)
+}
+
 async function planEvacuation(
   options: EvacuationOptions,
   machine: Readonly<Machine>,
@@ -64,6 +82,8 @@ async function planEvacuation(
     pods: pods.inGroup(machineOfPod, machine.metadata.name),
     units: units.inGroup(machinesOfUnit, machine.metadata.name),
     mayRunTwice: (pod) => mayRunTwice(pod, options),
+    findSet: (pod) => findSet(pod, options),
+    listReplicas: ({ metadata }) => pods.list().filter((pod) => controllerOf(pod.metadata)?.uid === metadata.uid),
     nowMs: clock.now().getTime(),
   }
   const candidates = listCandidates(occupants)
@@ -76,5 +96,5 @@ async function planEvacuation(
     [PersistentVolumeClaim, claims.list()],
     [PersistentVolume, volumes.list()],
   ] as const
-  return planMoves(occupants, candidates, await new SimulatedFleet().load(objects, signal))
+  return planMoves(machine, candidates, await new SimulatedFleet().load(objects, signal))
 }

@@ -9,9 +9,11 @@ import type { Unit } from '../../../crds/unit/unit.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { isDisplaced, isReplica } from '../../../lib/workloads/replacement.ts'
+import { canPlaceReplacement, isPinned } from '../../drain/start-first.ts'
 import { type Group, simulateMove } from '../../rebalance/move.ts'
 import { type Tolerations, toleratedSeconds } from '../../scheduler/rules/taints.ts'
 import type { SimulatedFleet } from '../../simulated-fleet.ts'
+import type { PodSet } from '../../workloads/replica-set/plan.ts'
 import type { LifecycleActions } from '../faults/index.ts'
 import { FAULT_GRACE_MS } from '../faults/pods.ts'
 import { isExclusive } from '../faults/units.ts'
@@ -24,16 +26,21 @@ export interface Occupants {
   readonly pods: readonly Readonly<Pod>[]
   readonly units: readonly Readonly<Unit>[]
   readonly mayRunTwice: (pod: Readonly<Pod>) => boolean
+  readonly findSet: (pod: Readonly<Pod>) => Readonly<PodSet> | undefined
+  readonly listReplicas: (set: Readonly<PodSet>) => readonly Readonly<Pod>[]
   readonly nowMs: number
 }
 
+interface Departure extends Pick<PodAction, 'pod'> {
+  readonly do: 'displace' | 'replace'
+}
+
 export interface Candidates {
-  readonly pods: readonly Readonly<Pod>[]
+  readonly pods: readonly Departure[]
   readonly unitGroups: readonly (readonly Readonly<Unit>[])[]
 }
 
 const EVENT_REASON = 'MachineIsolated'
-const TIMESTAMP_PRECISION_MS = 1_000
 
 /** A held-back machine keeps its workloads, because a replacement could be scheduled there again. */
 export function isEvacuated(machine: Readonly<Machine>): boolean {
@@ -46,7 +53,7 @@ export function isEvacuated(machine: Readonly<Machine>): boolean {
  * first. With a failed disk, the agent may be unable to confirm that, and an exclusive workload would stay down.
  */
 export function listCandidates(occupants: Occupants): Candidates {
-  const { machine, pods, units, mayRunTwice, nowMs } = occupants
+  const { machine, pods, units, mayRunTwice, findSet, listReplicas, nowMs } = occupants
   const mayStop = nowMs - readFailedAtMs(machine) >= FAULT_GRACE_MS
   const confirmsStops = isNetworkFault(machine)
   const isMovable = (unit: Readonly<Unit>): boolean =>
@@ -56,12 +63,19 @@ export function listCandidates(occupants: Occupants): Candidates {
     .map((group) => group.units)
     .filter((group) => group.every(isMovable) && group.some(({ spec }) => spec.ports?.length))
   const stateless = pods.filter((pod) => isReplica(pod) && !writesData(pod) && isDueToLeave(pod, occupants))
-  return { pods: stateless.filter((pod) => mayRunTwice(pod) || (mayStop && confirmsStops)), unitGroups }
+  const departures = stateless.flatMap((pod): Departure[] => {
+    const set = findSet(pod)
+    if (set === undefined || isPinned(set)) return []
+    if (!mayRunTwice(pod)) return mayStop && confirmsStops ? [{ do: 'replace', pod }] : []
+    if (!isDisplaced(pod)) return [{ do: 'displace', pod }]
+    // A displaced pod still counts toward quotas and anti-affinity, and may thus block its own replacement.
+    return mayStop && !canPlaceReplacement(set, listReplicas(set)) ? [{ do: 'replace', pod }] : []
+  })
+  return { pods: departures, unitGroups }
 }
 
 /** Moves only the candidates that the scheduler would place on a machine in service. Changes `fleet`. */
-export function planMoves(occupants: Occupants, candidates: Candidates, fleet: SimulatedFleet): LifecycleActions {
-  const { machine, mayRunTwice } = occupants
+export function planMoves(machine: Readonly<Machine>, candidates: Candidates, fleet: SimulatedFleet): LifecycleActions {
   const { name } = machine.metadata
   const reserve = (group: Group): boolean => {
     const source = fleet.cache.cluster.getHost(name)
@@ -71,7 +85,7 @@ export function planMoves(occupants: Occupants, candidates: Candidates, fleet: S
     return true
   }
   const local = fleet.on(name)
-  const pods = candidates.pods.filter((pod) =>
+  const departures = candidates.pods.filter(({ pod }) =>
     reserve(local.filter((each) => each.pod?.metadata.uid === pod.metadata.uid)),
   )
   const unitGroups = candidates.unitGroups.filter((group) =>
@@ -81,20 +95,15 @@ export function planMoves(occupants: Occupants, candidates: Candidates, fleet: S
   const keepsHolder = isNetworkFault(machine)
   return {
     actions: unitGroups.flat().map((unit): Action => ({ do: 'release', unit, machine: name, keepsHolder, ...cause })),
-    ofPods: pods.map(
-      (pod): PodAction => ({ do: mayRunTwice(pod) ? 'displace' : 'replace', pod, isAgentReporting: true, ...cause }),
-    ),
+    ofPods: departures.map((departure): PodAction => ({ ...departure, isAgentReporting: true, ...cause })),
   }
 }
 
 function isDueToLeave(pod: Readonly<Pod>, { machine, nowMs }: Occupants): boolean {
-  const failedAtMs = readFailedAtMs(machine)
-  // The scheduler avoids the machine, so the template of a later pod names it, and a replacement would return there.
-  const isPinned = Date.parse(pod.metadata.creationTimestamp ?? '') > failedAtMs - TIMESTAMP_PRECISION_MS
-  if (isPinned || !isActive(pod) || isDisplaced(pod)) return false
+  if (!isActive(pod)) return false
   const tolerations = pod.spec.tolerations as Tolerations
   if (isNetworkFault(machine) && toleratedSeconds(tolerations, NETWORK_UNAVAILABLE_TAINT) > 0) return false
-  return nowMs - failedAtMs >= toleratedSeconds(tolerations, UNREACHABLE) * 1_000
+  return nowMs - readFailedAtMs(machine) >= toleratedSeconds(tolerations, UNREACHABLE) * 1_000
 }
 
 function readFailedAtMs({ status }: Readonly<Machine>): number {

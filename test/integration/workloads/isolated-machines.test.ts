@@ -13,9 +13,13 @@ import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 const test = suite('workloads of an isolated machine')
 const step = scenario(test)
-const fleet = useWorkloadFleet(test, { machines: { m1: { rack: 'first' }, m2: {}, m3: {} }, recordsChanges: true })
+const machines = { m1: { zone: 'a', rack: 'first' }, m2: { zone: 'a' }, m3: { zone: 'a' } }
+const fleet = useWorkloadFleet(test, { machines, recordsChanges: true })
 const SLOW = { timeoutMs: 60_000 }
 const ON_M1 = { matchExpressions: [{ key: 'rack', operator: 'In', values: ['first'] }] }
+const PREFERS_M1 = {
+  nodeAffinity: { preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 100, preference: ON_M1 }] },
+}
 
 function patchStatus(name: string, status: object): Promise<Machine> {
   return fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status } })
@@ -38,9 +42,8 @@ async function reportLinks(state: PeerLink['state']): Promise<void> {
 /** Its pod prefers m1. */
 async function deploy(name: string, type: 'RollingUpdate' | 'Recreate', podSpec: object = {}): Promise<void> {
   const labels = { app: name, site: 'shop' }
-  const preferred = [{ weight: 100, preference: ON_M1 }]
-  const affinity = { nodeAffinity: { preferredDuringSchedulingIgnoredDuringExecution: preferred } }
-  const template = { metadata: { labels }, spec: { affinity, containers: [{ name, image: 'web:1' }], ...podSpec } }
+  const containers = [{ name, image: 'web:1' }]
+  const template = { metadata: { labels }, spec: { affinity: PREFERS_M1, containers, ...podSpec } }
   const spec = { strategy: { type }, selector: { matchLabels: labels }, template } as unknown as Deployment['spec']
   await fleet.admin.create(Deployment, { metadata: { name }, spec }, NAMESPACE)
 }
@@ -65,7 +68,7 @@ async function run(...args: string[]): Promise<string> {
   return (await flotilla(args, fleet)).stdout
 }
 
-const STAYING = ['pinned', 'pinned-recreate', 'data']
+const STAYING = ['pinned', 'pinned-recreate', 'named', 'data']
 let stayingPods: (string | undefined)[]
 
 async function listStayingPods(): Promise<(string | undefined)[]> {
@@ -82,6 +85,11 @@ step('workloads start on m1', async () => {
   await deploy('recreate', 'Recreate')
   await deploy('pinned', 'RollingUpdate', { nodeSelector: { rack: 'first' } })
   await deploy('pinned-recreate', 'Recreate', { nodeSelector: { rack: 'first' } })
+  await deploy('named', 'Recreate', { nodeName: 'm1' })
+  const oneInZone = { topologyKey: 'zone', labelSelector: { matchLabels: { app: 'exclusive' } } }
+  await deploy('exclusive', 'RollingUpdate', {
+    affinity: { ...PREFERS_M1, podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [oneInZone] } },
+  })
   await deploy('data', 'RollingUpdate', {
     volumes: [{ name: 'data', hostPath: { path: '/srv/data' } }],
     containers: [{ name: 'data', image: 'web:1', volumeMounts: [{ name: 'data', mountPath: '/data' }] }],
@@ -91,7 +99,7 @@ step('workloads start on m1', async () => {
   const content = '[Service]\nExecStart=/bin/sleep infinity\n'
   const spec = { content, machineName: 'm1', ports: [{ port: 8080 }] } as Unit['spec']
   await fleet.admin.create(Unit, { metadata: { name: 'api.service' }, spec })
-  for (const app of ['web', 'recreate', ...STAYING]) await waitForPods(app, /^m1$/)
+  for (const app of ['web', 'recreate', 'exclusive', ...STAYING]) await waitForPods(app, /^m1$/)
   stayingPods = await listStayingPods()
 })
 
@@ -102,6 +110,7 @@ step('its stateless workloads move, and only the last endpoint of a Service stay
   assert.is(await listReadyMachines('data'), 'm1')
   assert.match(await run('status'), 'smaller MTU')
   await waitForPods('recreate', /^m[23]$/)
+  await waitForPods('exclusive', /^m[23]$/)
   await untilMatches(async () => (await fleet.admin.get(Unit, 'api.service')).spec.machineName ?? '', /^m[23]$/, SLOW)
   assert.equal(await listStayingPods(), stayingPods)
 })
