@@ -200,7 +200,11 @@ export async function assessMachine(machine: Readonly<Machine>, view: View): Pro
   const because = [...explanation.because, ...describeDnsWait(machine, view), ...volumes, ...peers]
   const rescues = view.query && findDiskFailure(machine) ? await listDataRemedies(name, view) : []
   const next = [...rescues, ...explanation.next]
-  return explainDrain(machine, toAssessment(machine, { ...explanation, because, next }, checkMachine(machine, view)))
+  const result = checkMachine(machine, view)
+  // The verdict is also the headline of the problem in the timeline and in notifications.
+  const isUnexplained = result.health === 'failed' && explanation.tone === 'good'
+  const verdict = isUnexplained ? `${explanation.verdict}, but has a problem` : explanation.verdict
+  return explainDrain(machine, toAssessment(machine, { ...explanation, verdict, because, next }, result))
 }
 
 /** Names the claims and Units whose data is on the machine. Empty in a report about the fleet. */
