@@ -140,7 +140,7 @@ class Handover:
         return offer is not None and self.history.has_failed_far_more_than(offer)
 
     def is_awaiting_handover(self) -> bool:
-        return not self.has_working_standby() and self.has_better_successor()
+        return self.find_fault() is not None and self.has_better_successor()
 
     def list_failing_standbys(self) -> set[str]:
         return {name for name, seconds in self.lone_failures.items() if seconds >= STANDBY_REPLACEMENT_SECONDS}
