@@ -2,6 +2,7 @@
 import { endureFault, PARTIAL_FAULTS, VICTIMS } from '../faults/failover/site/half-dead.ts'
 import { gatherLeaders } from '../faults/failover/site/leaders.ts'
 import {
+  declareRepaired,
   findLongestPauseMs,
   findLostOrders,
   hasFailed,
@@ -78,5 +79,6 @@ function measurePowerCuts(site: Site, report: Settings['report']): Promise<Figur
     collect.add('flotilla', "power cut → the host's DNS record is gone", 's', recordMs / 1_000, RECORD_GONE)
     collect.add('flotilla', 'acknowledged orders that were lost', 'events', lostOrders.length, atMost(0))
     await POWER_CUT.end(site.fleet, lostHost)
+    await declareRepaired(site.fleet)
   })
 }

@@ -10,6 +10,7 @@ import { HOSTS } from '../power/fleet.ts'
 import { ORDER_INTERVAL_MS } from './site/client.ts'
 import { findPrimary, findSynchronousStandby, gatherLeaders, listRoles } from './site/leaders.ts'
 import {
+  declareRepaired,
   type Fault,
   findLongestPauseMs,
   findLostOrders,
@@ -64,6 +65,7 @@ async function survive(host: string, fault: Fault): Promise<void> {
     await site.fleet.waitUntilBack()
     await waitForRecords(site, HOSTS)
     assert.ok(performance.now() - returnMs >= PROBATION_MS, `${host} was published before it had proved stable`)
+    await declareRepaired(site.fleet)
   })
 }
 

@@ -6,6 +6,7 @@ import { HOSTS, type PowerFleet } from '../../power/fleet.ts'
 import type { Order } from './client.ts'
 import { findPrimary, findSynchronousStandby } from './leaders.ts'
 import {
+  declareRepaired,
   findLongestPauseMs,
   findLostOrders,
   hasFailed,
@@ -151,14 +152,14 @@ export async function endureFault(site: Site, fault: PartialFault, victim: Victi
     const seconds = Math.ceil((performance.now() - startMs) / 1_000)
     const { output: timeline } = await fleet.shell(`flotilla status --since ${seconds}s`)
     const entries = timeline.split(ENTRY_START).map((entry) => entry.trim().replace(/\s+/g, ' '))
-    const cause = entries.find((entry) => entry.includes(host) && fault.cause.test(entry))
+    // The problems of other machines mention the host too.
+    const subject = new RegExp(`(machine/|pods of |link to )${host}`)
+    const cause = entries.findLast((entry) => subject.test(entry) && fault.cause.test(entry))
     const lostOrders = await findLostOrders(site)
     const pauseMs = findLongestPauseMs(orders)
     return { host, recoveryMs, pauseMs, failedOrders: failures.length, lostOrders, timeline, cause }
   } finally {
     await repair()
-    await fleet.waitUntilBack()
-    // Otherwise each fault would hold the host back for longer than the one before.
-    await fleet.flotilla(`uncordon ${HOSTS.join(' ')}`)
+    await declareRepaired(fleet)
   }
 }

@@ -93,6 +93,12 @@ export async function waitUntilRedundant(site: Site): Promise<void> {
   await waitForSteadyOrders(site)
 }
 
+/** Clears the hosts' counts of failures, so that a hold-back does not grow with each fault of a run. */
+export async function declareRepaired(fleet: PowerFleet): Promise<void> {
+  await fleet.waitUntilBack()
+  await fleet.flotilla(`uncordon ${HOSTS.join(' ')}`)
+}
+
 /** Resolves when the site works without the host, which stays away. */
 export async function loseHost(site: Site, host: string, fault: Fault): Promise<Outage> {
   const { fleet, client } = site
