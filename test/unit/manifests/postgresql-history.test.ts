@@ -42,6 +42,12 @@ const CASES = [
   ['switches over', 'to a member that reaches both others', minute('1'.repeat(15)), HEALTHY],
   ['stays', 'while a standby is down', minute('1'.repeat(40)), minute('1'.repeat(36))],
   ['stays', 'if its successor restarts while a standby is down', '1'.repeat(60), '....111111'],
+  [
+    'stays',
+    'if a standby flaps, and its successor reconnects sooner',
+    '1'.repeat(60),
+    '1111111111..........'.repeat(3),
+  ],
   ['stays', 'after a broken link has been repaired', minute(`${'1'.repeat(30)}.`), HEALTHY],
 ] as const
 

@@ -54,12 +54,12 @@ class History:
     def is_worse_connected_than(self, other: dict) -> bool:
         """True if one link is broken. This member can commit, but clients at the link's other end cannot reach it."""
         own = self.encode()
-        if self.latest().fault or not self.latest().failing_links or add_up(own["failed"]) >= HANDOVER_SECONDS:
+        if self.latest().fault or add_up(own["failed"]) >= HANDOVER_SECONDS:
             return False
-        # The other member may have started less than a minute ago.
-        common_seconds = len(other["failingLinks"])
-        excess_seconds = add_up(own["failingLinks"][-common_seconds:]) - add_up(other["failingLinks"])
-        return excess_seconds >= SWITCHOVER_SECONDS
+        # A member that flaps recovers its links at different times, so only an uninterrupted difference counts.
+        latest = zip(reversed(own["failingLinks"]), reversed(other["failingLinks"]))
+        worse_seconds = len(list(takewhile(lambda counts: counts[0] > counts[1], latest)))
+        return worse_seconds >= SWITCHOVER_SECONDS
 
 
 def add_up(digits: str) -> int:
