@@ -77,7 +77,7 @@ function toFindings(problem: Problem): Finding[] {
 }
 
 function describe(subject: ObjectRef, summary: string, cause: Cause): StoredDescription {
-  const { object, reason, message, machine, inputs = [] } = cause
+  const { object, reason, message, machine, inputs = [], related = [] } = cause
   const mayQuoteSecret = object.kind === 'Ingress' && (reason.startsWith('Certificate') || inputs.length > 1)
   const quotes = mayQuoteSecret ? { kind: 'Secret' } : { kind: object.kind, group: object.group }
   const origin = formatRef(object) === formatRef(subject) ? '' : `${formatRef({ ...object, namespace: undefined })}: `
@@ -86,7 +86,9 @@ function describe(subject: ObjectRef, summary: string, cause: Cause): StoredDesc
   // Clients add the machine.
   const suffix = ` on ${machine}`
   const brief = summary.endsWith(suffix) ? summary.slice(0, -suffix.length) : summary
-  return { reason, summary: withoutAges(brief), cause: origin + withoutAges(fact), machine, quotes }
+  const names = related.filter(({ kind }) => kind === Machine.kind).map(({ name }) => name)
+  const relatedMachines = names.sort().join(',') || undefined
+  return { reason, summary: withoutAges(brief), cause: origin + withoutAges(fact), machine, relatedMachines, quotes }
 }
 
 /** An entry is read later, so its text must not be relative to the present. */

@@ -6,7 +6,7 @@ import { formatRef } from '../../lib/diagnosis/report.ts'
 import type { TimelineEntry } from '../../lib/timeline/api.ts'
 import { findPauses, observedIntervals } from '../../lib/timeline/periods.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
-import { MERGE_MS, REBOOTED, UNAVAILABLE } from './plan.ts'
+import { CRASH_REASONS, MERGE_MS, REBOOTED, UNAVAILABLE } from './plan.ts'
 import { byStart } from './retention.ts'
 import { CRASHED, JOB_FAILED, OOM_KILLED } from './sources/crashes.ts'
 import { OFFENSES } from './sources/offenses.ts'
@@ -26,8 +26,8 @@ const TOLERANCE_MS = 30_000
 /** How long after a crash the recorder may notice the outage. */
 const DETECTION_MS = 10_000
 const SERIES = 'RepeatedFailures'
-/** The reasons with which the diagnosis reports a crash. */
-const CRASH_REASONS = ['CrashLoopBackOff', 'Error', 'Failed', 'CrashLoop']
+/** More failures than this are listed as one series, whatever their machines. */
+const MAX_SEPARATE_FAILURES = 10
 const JOB_REASONS = [
   ...CRASH_REASONS,
   OOM_KILLED.reason,
@@ -90,7 +90,13 @@ function absorb(target: Span, ...spans: readonly Span[]): void {
   const affected = new Map(
     observed.flatMap(({ alsoAffected = [] }) => alsoAffected).map((ref) => [formatRef(ref), ref]),
   )
-  target.entry = { ...entry, start, end, pauses, alsoAffected: affected.size > 0 ? [...affected.values()] : undefined }
+  const alsoAffected = affected.size > 0 ? [...affected.values()] : undefined
+  const machine = hasSeveralMachines([entry, ...others]) ? undefined : entry.machine
+  target.entry = { ...entry, start, end, pauses, machine, alsoAffected }
+}
+
+function hasSeveralMachines(entries: readonly TimelineEntry[]): boolean {
+  return new Set(entries.flatMap(({ machine }) => machine ?? [])).size > 1
 }
 
 /** Each server reports an interruption with its own times. */
@@ -162,8 +168,16 @@ function mergeFailures(all: readonly Span[], nowMs: number): void {
     const related = failures.filter((failure) => isEffect(problem, failure))
     const remaining = related.filter(({ isMerged }) => !isMerged)
     if (problem.entry.reason === SERIES && related.length > 0 && remaining.length === 0) problem.isMerged = true
-    else absorbFailures(problem, remaining)
+    else if (isOneSeries(remaining)) absorbFailures(problem, remaining)
   }
+}
+
+/** Failures on different machines at different times are separate incidents, each with its own cause. */
+function isOneSeries(failures: readonly Span[]): boolean {
+  if (failures.length > MAX_SEPARATE_FAILURES) return true
+  return failures.every((one) =>
+    failures.every((other) => overlaps(one, other) || !hasSeveralMachines([one.entry, other.entry])),
+  )
 }
 
 function isEffect(problem: Span, failure: Span): boolean {
@@ -201,7 +215,8 @@ function absorbFailures(problem: Span, failures: readonly Span[]): void {
     entries.find(({ reason, summary }) => reason === OOM_KILLED.reason || isOffense(summary)) ?? entries.at(-1)
   if (main === undefined) return
   absorb(problem, ...failures)
-  const { reason, summary, cause, machine } = main
+  const { reason, summary, cause } = main
+  const machine = hasSeveralMachines(entries) ? undefined : main.machine
   const count = entries.reduce((sum, entry) => sum + (entry.reason === reason ? (entry.count ?? 1) : 0), 0)
   const details = [UNAVAILABLE, SERIES].includes(problem.entry.reason) && { reason, cause, machine }
   // The restart counter in a cause dates from the problem's start, and would contradict `count`.

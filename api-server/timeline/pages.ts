@@ -15,6 +15,8 @@ import type { Description } from './source.ts'
 export interface StoredDescription extends Description {
   /** Set if the text comes from the diagnosis: the kind of the object that the cause quotes. */
   readonly quotes?: Pick<ObjectRef, 'kind' | 'group'> | undefined
+  /** The machines that a cause without a `machine` concerns, such as those of unreachable etcd members. */
+  readonly relatedMachines?: string | undefined
 }
 
 export interface StoredEntry extends TimelineEntry, StoredDescription {
@@ -23,6 +25,8 @@ export interface StoredEntry extends TimelineEntry, StoredDescription {
   readonly secretCause?: string | undefined
   /** When an object that was down began to serve again, although its problem lasts. */
   readonly servingSince?: string | undefined
+  /** Set if the entry also covers other machines than its description names. */
+  readonly hasSpread?: true | undefined
 }
 
 export interface Page {

@@ -1,8 +1,9 @@
 /** Opens, continues and ends the problems of one scope, from what the diagnosis finds now. Pure. */
-import type { ObjectRef } from '../../lib/diagnosis/report.ts'
+import { Machine } from '../../crds/index.ts'
+import { CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
 import { DROPPED, describeGap } from './gap.ts'
 import { type StoredDescription, type StoredEntry, toTime } from './pages.ts'
-import { MAX_PAGE_ENTRIES } from './retention.ts'
+import { byStart, MAX_PAGE_ENTRIES } from './retention.ts'
 
 export interface Finding {
   readonly object: ObjectRef
@@ -26,6 +27,10 @@ export const REBOOTED = 'MachineRebooted'
 export const MERGE_MS = 120_000
 /** Bounds the size of an entry. A problem that returns more often continues in a new one. */
 export const MAX_PAUSES = 30
+/** Bounds the entries that one problem has at a time. Further machines share an entry. */
+export const MAX_MACHINE_ENTRIES = 3
+/** The reasons with which the diagnosis reports a crash. */
+export const CRASH_REASONS = ['CrashLoopBackOff', 'Error', 'Failed', 'CrashLoop']
 
 export function isSameProblem(one: string, other: string): boolean {
   const normalize = (reason: string): string => (reason === 'ErrImagePull' ? 'ImagePullBackOff' : reason)
@@ -72,10 +77,32 @@ function findEntry(
 ): StoredEntry | undefined {
   const own = [...entries].filter((each) => each.object.name === object.name && each.object.kind === object.kind)
   const lasting = own.filter(({ end }) => end === undefined)
-  const same = own.find(({ reason }) => isSameProblem(reason, description.reason))
+  const similar = own.filter(({ reason }) => isSameProblem(reason, description.reason))
+  const same = chooseByMachine(similar, description)
   if (description.reason === UNAVAILABLE) return lasting.find(({ isDown }) => isDown) ?? same
   if (same || isAdvisory) return same
   return lasting.find(({ reason }) => reason === UNAVAILABLE)
+}
+
+/** Chooses among the entries of one problem. Undefined if the finding needs an entry for its own machine. */
+function chooseByMachine(entries: readonly StoredEntry[], description: StoredDescription): StoredEntry | undefined {
+  const lasting = entries.find(({ end }) => end === undefined)
+  const isMachineFault = [Machine.kind, CONTROL_PLANE].includes(description.quotes?.kind ?? '')
+  // The diagnosis names only one of several failing replicas, so another name does not mean another incident.
+  if (lasting && !(isMachineFault && isElsewhere(lasting, description))) return lasting
+  const matching = entries.find((entry) => entry.hasSpread || locate(entry) === locate(description))
+  if (matching) return matching
+  // The replicas of a crash loop take turns, and the crashes themselves are recorded with their machines.
+  const isShared = CRASH_REASONS.includes(description.reason) || entries.length >= MAX_MACHINE_ENTRIES
+  return isShared ? (lasting ?? entries.toSorted(byStart).at(-1)) : undefined
+}
+
+function locate({ machine, relatedMachines }: StoredDescription): string | undefined {
+  return machine ?? relatedMachines
+}
+
+function isElsewhere(entry: StoredEntry, description: StoredDescription): boolean {
+  return locate(description) !== undefined && locate(description) !== locate(entry)
 }
 
 /** An outage within a long problem gets an entry of its own, so that its duration is right. */
@@ -98,7 +125,8 @@ function addPause(pauses: StoredEntry['pauses'], start: string | undefined, end:
 
 function createEntry({ object, description, isDown }: Finding, startMs: number): StoredEntry {
   const start = toTime(startMs)
-  return { id: `${start} ${description.reason}`, type: 'Problem', object, start, ...description, isDown }
+  const id = [start, description.reason, locate(description)].filter(Boolean).join(' ')
+  return { id, type: 'Problem', object, start, ...description, isDown }
 }
 
 function createGap(namespace: string | undefined, nowMs: number): StoredEntry {
@@ -120,7 +148,8 @@ function continueEntry(entry: StoredEntry, { description, isDown, startMs }: Dat
     : addPause(entry.pauses, pauseStart, toTime(returnMs))
   return {
     ...entry,
-    ...((isExplained || isWorse) && { ...description, forTenants: undefined }),
+    ...(locate(entry) !== undefined && isElsewhere(entry, description) && { hasSpread: true }),
+    ...((isExplained || isWorse) && { ...description, forTenants: undefined, hasSpread: undefined }),
     ...(isExplained && { start: toTime(Math.min(Date.parse(entry.start), startMs ?? nowMs)) }),
     ...(pauseStart && { end: undefined, count: isServing ? entry.count : (entry.count ?? 1) + 1 }),
     pauses,

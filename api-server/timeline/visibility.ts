@@ -32,6 +32,11 @@ export function isInterruption({ type, object, reason }: TimelineEntry): boolean
   return type === 'Gap' || (object.kind === CONTROL_PLANE && reason === 'StoreUnavailable')
 }
 
+function describeSpread({ machine, ...description }: StoredDescription): StoredDescription {
+  const spread = `${machine ? `it began on ${machine}, and` : 'it'} later affected other machines`
+  return { ...description, cause: [description.cause, spread].filter(Boolean).join('; ') }
+}
+
 /** One request's view of the timeline. */
 export class Visibility {
   readonly #registry: Registry
@@ -56,7 +61,8 @@ export class Visibility {
     // An outage ends when the object serves, even if the diagnosis does not yet consider it recovered.
     const end = entry.end ?? entry.servingSince
     const { type, object, start, pauses, user, count, isDown } = entry
-    const { reason, summary, cause, machine } = this.#describe(entry)
+    const description = this.#describe(entry)
+    const { reason, summary, cause, machine } = entry.hasSpread ? describeSpread(description) : description
     return { type, object, start, end, pauses, reason, summary, cause, machine, user, count, isDown }
   }
 

@@ -3,6 +3,7 @@
  * them. The others keep theirs for a while, so that nothing is lost while they take over.
  */
 import { formatRef } from '../../../lib/diagnosis/report.ts'
+import { MAX_MACHINE_ENTRIES } from '../plan.ts'
 import type { NewEntry, TimelineSink } from '../source.ts'
 import { ARRIVED, describeEviction, EVICTED } from './failovers.ts'
 
@@ -15,6 +16,8 @@ interface Recent {
 /** Longer than the maximum backoff of a crash loop. */
 const RETENTION_MS = 6 * 60_000
 const MAX_ENTRIES = 1_000
+/** The pods of a failed machine are evicted within this time of each other. */
+const EVICTION_MS = 30_000
 
 export class RecentEntries {
   readonly #sink: TimelineSink
@@ -32,9 +35,23 @@ export class RecentEntries {
       this.#completeEviction(found, nowMs)
       return
     }
-    const key = keyOf(found, found.type === 'Problem' ? found.summary : found.id)
-    const earlier = this.#recent.get(key)?.entry
-    this.#put(key, earlier ? merge(earlier, found) : found, nowMs)
+    const [key, entry] = this.#place(found)
+    const earlier = this.#recent.get(key)
+    // A later eviction has its own cause and destination.
+    const hasMoved = earlier?.entry.type === 'Failover' && nowMs - earlier.seenAtMs > EVICTION_MS
+    this.#put(key, earlier && !hasMoved ? merge(earlier.entry, entry) : entry, nowMs)
+  }
+
+  /** The first machines of a problem have an entry each. The others share one, which names no machine. */
+  #place(found: NewEntry): [key: string, entry: NewEntry] {
+    if (found.type !== 'Problem') return [keyOf(found, found.id), found]
+    const sharedKey = keyOf(found, found.summary)
+    if (found.machine === undefined) return [sharedKey, found]
+    const keys = Array.from({ length: MAX_MACHINE_ENTRIES }, (_, index) => `${sharedKey} ${index}`)
+    const ownKey =
+      keys.find((key) => this.#recent.get(key)?.entry.machine === found.machine) ??
+      keys.find((key) => !this.#recent.has(key))
+    return ownKey ? [ownKey, found] : [sharedKey, { ...found, machine: undefined }]
   }
 
   #completeEviction(arrival: NewEntry, nowMs: number): void {

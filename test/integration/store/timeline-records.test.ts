@@ -25,7 +25,7 @@ import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import { ClusterRoleBinding, CronJob, Lease, Machine, Pod, RoleBinding, Unit } from '../../../crds/index.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
-import type { FleetReport } from '../../../lib/diagnosis/report.ts'
+import { CONTROL_PLANE, type FleetReport } from '../../../lib/diagnosis/report.ts'
 import { TIMELINE_PATH, type TimelineReport } from '../../../lib/timeline/api.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { log } from '../../support/log.ts'
@@ -222,6 +222,26 @@ test('a unit in a crash loop is down only until its restart', async () => {
   const restartMs = Date.parse(lastTransitionTime)
   const tracker = new OnsetTracker(server.registry, restartMs)
   assert.is(tracker.findRecoveryMs({ ...entry(name, 0), ...cause }, restartMs + 15_000), restartMs)
+})
+
+test('each unreachable etcd member has its own entry, until there are too many', async () => {
+  await using server = await startTestServer()
+  const { registry } = server
+  const object = { kind: CONTROL_PLANE, name: 'store' }
+  const tracker = new OnsetTracker(registry, Date.now())
+  for (const name of ['m3', 'm1', 'm2', 'm4']) {
+    const related = [{ kind: Machine.kind, name }]
+    const cause = { object, reason: 'MemberUnreachable', message: `unreachable: ${name}`, related }
+    const report = { problems: [{ object, summary: 'is unhealthy', cause }], progressing: [] } as unknown as FleetReport
+    const diagnosis = { ...createDiagnosisService(server, registry), fleet: async () => report }
+    await recordProblems({ registry, diagnosis, log }, tracker)
+  }
+  const { entries } = await queryTimeline(registry, ADMIN, { since, kind: CONTROL_PLANE })
+  assert.equal(entries.map(({ cause }) => cause).sort(), [
+    'unreachable: m1',
+    'unreachable: m2; it later affected other machines',
+    'unreachable: m3',
+  ])
 })
 
 test.run()

@@ -126,4 +126,21 @@ test('a run that fails with its machine is one entry, apart from a later failure
   expectMerged([...entries, later], [problem('CronJob MachineNotReady 0-'), later])
 })
 
+test('crashes on one machine after another keep their machines and causes', () => {
+  const entries = [
+    problem('StatefulSet Crashed 0-0', { machine: 'm3', cause: 'pg-1 handed over' }),
+    problem('StatefulSet RepeatedFailures 0-'),
+    problem('StatefulSet Crashed 120-120', { machine: 'm1', cause: 'pg-0 handed over' }),
+  ]
+  expectMerged(entries, entries)
+})
+
+test('a crash loop on several machines is one entry that names none', () => {
+  const crashes = ['m1', 'm2'].map((machine) => problem('Deployment Crashed 0-200', { machine, count: 5 }))
+  for (const reason of ['CrashLoopBackOff', 'Unavailable']) {
+    const [merged, ...rest] = mergeEntries([...crashes, problem(`Deployment ${reason} 2-300`, { machine: 'm1' })], 0)
+    assert.equal([merged?.machine, merged?.count, rest], [undefined, 10, []])
+  }
+})
+
 test.run()

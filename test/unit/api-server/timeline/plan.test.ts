@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { StoredEntry } from '../../../../api-server/timeline/pages.ts'
 import { MAX_PAUSES, planProblems } from '../../../../api-server/timeline/plan.ts'
-import { MAX_PAGE_ENTRIES } from '../../../../api-server/timeline/retention.ts'
+import { byStart, MAX_PAGE_ENTRIES } from '../../../../api-server/timeline/retention.ts'
 import { formatTimeline } from '../../../../bin/cli/status/timeline-text.ts'
 import { plain } from '../../../../bin/cli/terminal/output.ts'
 import { observedIntervals, observedMs } from '../../../../lib/timeline/periods.ts'
@@ -11,14 +11,21 @@ import { observedIntervals, observedMs } from '../../../../lib/timeline/periods.
 const test = suite('timeline plan')
 const object = { kind: 'Deployment', namespace: 'team', name: 'web' }
 
-/** Takes the finding at each second, as `REASON` or `REASON down`. */
+/** Takes the finding at each second, as `REASON` or `REASON down`. A reason may end in `@MACHINE`. */
 function record(steps: Readonly<Record<number, string>>): StoredEntry[] {
   let open: StoredEntry[] = []
   const finished: StoredEntry[] = []
   for (const [second, text] of Object.entries(steps)) {
     const nowMs = Number(second) * 1_000
-    const [reason = '', down] = text.split(' ')
-    const finding = { object, description: { reason, summary: '' }, startMs: nowMs, isDown: !!down || undefined }
+    const [what = '', down] = text.split(' ')
+    const [reason = '', machine] = what.split('@')
+    const quotes = { kind: reason === 'MachineNotReady' ? 'Machine' : 'Pod' }
+    const finding = {
+      object,
+      description: { reason, summary: '', machine, quotes },
+      startMs: nowMs,
+      isDown: !!down || undefined,
+    }
     const plan = planProblems(open, reason ? [finding] : [], nowMs)
     open = plan.open
     finished.push(...plan.finished)
@@ -93,6 +100,31 @@ test('the degraded time before and after an outage is not downtime', () => {
     entries.map((entry) => [observedMs(entry, 0), entry.count]),
     [[5_000, undefined]],
   )
+})
+
+/** Returns the machine of each entry, oldest first, with `+` if it covers others too. */
+function listMachines(steps: Readonly<Record<number, string>>): string[] {
+  const entries = record(steps).sort(byStart)
+  return entries.map(({ machine, hasSpread, count = 1 }) => `${machine}${hasSpread ? '+' : ''} x${count}`)
+}
+
+test('a problem that returns on another machine is another entry', () => {
+  const steps = { 0: 'NotReady@m3', 10: '', 60: 'NotReady@m1', 70: '', 80: 'NotReady@m3' }
+  assert.equal(listMachines(steps), ['m3 x2', 'm1 x1'])
+})
+
+test('the loss of another machine is another entry, even without a recovery in between', () => {
+  assert.equal(listMachines({ 0: 'MachineNotReady@m3', 60: 'MachineNotReady@m1' }), ['m3 x1', 'm1 x1'])
+})
+
+test('replicas that fail in turn on many machines cause few entries and writes', () => {
+  const inTurn = (reason: string, hasPauses: boolean): string[] =>
+    Array.from({ length: 40 }, (_, second) => (hasPauses && second % 2 ? '' : `${reason}@m${second}`))
+  assert.equal(listMachines(inTurn('NotReady', true)), ['m0 x1', 'm2 x1', 'm4+ x18'])
+  assert.equal(listMachines(inTurn('CrashLoopBackOff', true)), ['m0+ x20'])
+  const lasting = inTurn('NotReady', false)
+  assert.equal(listMachines(lasting), ['m0+ x1'])
+  assert.equal(record(lasting), record(lasting.slice(0, 2)))
 })
 
 test.run()

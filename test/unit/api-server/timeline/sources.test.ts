@@ -57,4 +57,34 @@ test('a server that takes over stores what it saw, separately for a recreated na
   assert.equal(stored, ['a 2', 'c 1'])
 })
 
+/** Adds a problem each minute, and returns the last version of each entry. */
+function mergeRecent(changes: readonly Partial<NewEntry>[]): NewEntry[] {
+  const stored = new Map<string, NewEntry>()
+  const recent = new RecentEntries({ add: (entry) => void stored.set(entry.id, entry), isRecording: () => true })
+  const time = new Date(START_MS).toISOString()
+  const crash = { type: 'Problem', object, reason: 'Crashed', summary: 'crashed', start: time, end: time } as const
+  for (const [index, change] of changes.entries())
+    recent.add({ ...crash, id: `${index}`, ...change }, index * MINUTE_MS)
+  return [...stored.values()]
+}
+
+test('a crash keeps its machine and cause, and many machines share an entry that names none', () => {
+  const crashes = ['m3', 'm1', 'm3', 'm2', 'm4', 'm5'].map((machine) => ({ machine, cause: `pod-${machine}` }))
+  assert.equal(
+    mergeRecent(crashes).map(({ machine = '-', cause, count = 1 }) => `${machine} ${cause} x${count}`),
+    ['m3 pod-m3 x2', 'm1 pod-m1 x1', 'm2 pod-m2 x1', '- pod-m5 x2'],
+  )
+})
+
+test('a later eviction does not change where an earlier one moved to', () => {
+  const changes = ['m1', 'm2'].flatMap((machine) => [
+    { reason: 'Evicted', summary: 'was evicted from m3' },
+    { reason: 'Arrived', summary: `moved to ${machine}`, machine },
+  ])
+  assert.equal(
+    mergeRecent(changes).map(({ summary }) => summary),
+    ['was evicted from m3 and moved to m1', 'was evicted from m3 and moved to m2'],
+  )
+})
+
 test.run()
