@@ -58,12 +58,18 @@ function listSections(sinceMs: number, nowMs: number): string[] {
 
 function createFilter({ until, namespace, kind, name }: TimelineQuery, sinceMs: number) {
   const first = toTime(sinceMs)
-  const last = until && toTime(Date.parse(until))
+  const last = until ? toTime(Date.parse(until)) : undefined
   return (entry: TimelineEntry): boolean => {
     const { object, start, end } = entry
     if ((last && start > last) || (end && end < first)) return false
+    if (last !== undefined && isAbsent(entry, sinceMs, Date.parse(last))) return false
     if (isInterruption(entry)) return true
     if (kind !== undefined && kind.toLowerCase() !== object.kind.toLowerCase()) return false
     return (namespace === undefined || namespace === object.namespace) && (name === undefined || name === object.name)
   }
+}
+
+/** Whether a pause covers the period. During the pause of an outage, the object may still have been degraded. */
+function isAbsent({ pauses = [], isDown }: TimelineEntry, sinceMs: number, untilMs: number): boolean {
+  return !isDown && pauses.some(({ start, end }) => Date.parse(start) <= sinceMs && untilMs <= Date.parse(end))
 }

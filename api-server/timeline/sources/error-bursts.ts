@@ -1,6 +1,7 @@
 /** Finds bursts of 5xx responses in the usage history of the Ingresses. */
 import type { ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { formatTime } from '../../../lib/time/format.ts'
+import type { Pause } from '../../../lib/timeline/api.ts'
 import type { SubjectUsage } from '../../../lib/usage/api.ts'
 import { HOUR_MS, MINUTE_MS } from '../../../lib/usage/points.ts'
 import type { UsageHistory } from '../../usage/history.ts'
@@ -18,6 +19,7 @@ interface Burst {
   readonly endMs: number
   readonly errors: number
   readonly requests: number
+  readonly pauses?: readonly Pause[] | undefined
 }
 
 /** A minute belongs to a burst if this share of its requests failed. */
@@ -86,11 +88,17 @@ export class BurstFinder {
 
 function extend(burst: Burst | undefined, minute: Burst): Burst {
   if (burst === undefined || minute.startMs - burst.endMs > MAX_PAUSE_MS) return minute
-  const { startMs, errors, requests } = burst
-  return { ...minute, startMs, errors: errors + minute.errors, requests: requests + minute.requests }
+  const { startMs, endMs, errors, requests, pauses } = burst
+  const extended = { ...minute, startMs, errors: errors + minute.errors, requests: requests + minute.requests, pauses }
+  if (minute.startMs === endMs) return extended
+  // Bounds the pauses of an entry. Unlike a count, the hour gives the same entries after a restart.
+  const isLaterHour = Math.floor(minute.startMs / HOUR_MS) > Math.floor(startMs / HOUR_MS)
+  if (isLaterHour && errors >= MIN_ERRORS) return minute
+  const pause = { start: formatTime(new Date(endMs)), end: formatTime(new Date(minute.startMs)) }
+  return { ...extended, pauses: [...(pauses ?? []), pause] }
 }
 
-function toEntry({ object, namespaceUid, startMs, endMs, errors, requests }: Burst): NewEntry {
+function toEntry({ object, namespaceUid, startMs, endMs, errors, requests, pauses }: Burst): NewEntry {
   return {
     id: `errors ${startMs}`,
     type: 'Problem',
@@ -98,6 +106,7 @@ function toEntry({ object, namespaceUid, startMs, endMs, errors, requests }: Bur
     namespaceUid,
     start: formatTime(new Date(startMs)),
     end: formatTime(new Date(endMs)),
+    pauses,
     reason: 'ServerErrors',
     summary: `answered ${errors} of ${requests} requests with a 5xx error`,
   }

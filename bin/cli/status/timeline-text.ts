@@ -2,11 +2,12 @@
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { formatRef } from '../../../lib/diagnosis/report.ts'
 import type { TimelineEntry, TimelineReport } from '../../../lib/timeline/api.ts'
-import { observedMs } from '../../../lib/timeline/periods.ts'
+import { observedIntervals, observedMs } from '../../../lib/timeline/periods.ts'
 import { type Paint, printable, type Tone } from '../terminal/output.ts'
 
 interface Times {
   readonly sinceMs: number
+  readonly untilMs?: number | undefined
   readonly nowMs: number
 }
 
@@ -15,9 +16,11 @@ const LABEL_WIDTH = 'deployment'.length
 const DURATION_WIDTH = 'ongoing'.length
 const DETAIL_INDENT = ' '.repeat('  00:00:00'.length + LABEL_WIDTH + DURATION_WIDTH + 8)
 const MAX_LOG_COMMANDS = 3
+const MAX_PERIODS = 10
 const KINDS_WITH_LOGS = ['Deployment', 'StatefulSet', 'DaemonSet', 'CronJob', 'Job', 'Pod', 'Unit', 'Ingress']
 
-export function formatTimeline(report: TimelineReport, { sinceMs, nowMs }: Times, paint: Paint): string[] {
+export function formatTimeline(report: TimelineReport, times: Times, paint: Paint): string[] {
+  const { sinceMs, nowMs } = times
   const { entries, omitted, recordedSince } = report
   const lines: string[] = []
   let currentDay = ''
@@ -25,7 +28,7 @@ export function formatTimeline(report: TimelineReport, { sinceMs, nowMs }: Times
     const day = formatDayHeading(new Date(entry.start))
     if (day !== currentDay) lines.push(paint('bold', day))
     currentDay = day
-    lines.push(...formatEntry(entry, paint))
+    lines.push(...formatEntry(entry, times, paint))
   }
   if (entries.length > 0) lines.push('')
 
@@ -40,7 +43,7 @@ export function formatTimeline(report: TimelineReport, { sinceMs, nowMs }: Times
   return commands.length === 0 ? lines : [...lines, '', 'Logs from around these problems:', ...commands]
 }
 
-function formatEntry(entry: TimelineEntry, paint: Paint): string[] {
+function formatEntry(entry: TimelineEntry, times: Times, paint: Paint): string[] {
   const { type, object, summary, cause, machine, user, count = 1, alsoAffected } = entry
   const label = type === 'Problem' && entry.isDown ? 'outage' : type.toLowerCase()
   const notes = [
@@ -55,7 +58,8 @@ function formatEntry(entry: TimelineEntry, paint: Paint): string[] {
     formatDuration(entry).padStart(DURATION_WIDTH),
     printable(`${formatRef(object)} ${summary}${suffix}`),
   ]
-  const details = [cause, alsoAffected && `also affected: ${alsoAffected.map((each) => formatRef(each)).join(', ')}`]
+  const affected = alsoAffected && `also affected: ${alsoAffected.map((each) => formatRef(each)).join(', ')}`
+  const details = [cause, affected, formatPeriods(entry, times)]
   return [`  ${columns.join('  ')}`, ...details.flatMap((line) => (line ? [DETAIL_INDENT + printable(line)] : []))]
 }
 
@@ -73,6 +77,19 @@ function formatDuration(entry: TimelineEntry): string {
 /** The time over which the repetitions were spread, if it differs from their duration. */
 function formatSpread({ start, end, pauses }: TimelineEntry): string {
   return pauses && end ? ` within ${humanDuration(Date.parse(end) - Date.parse(start))}` : ''
+}
+
+/** When a problem with pauses was present. Lists the latest periods within the requested time, and counts the others. */
+function formatPeriods(entry: TimelineEntry, { sinceMs, untilMs, nowMs }: Times): string | undefined {
+  const all = observedIntervals(entry, Number.POSITIVE_INFINITY)
+  const requested = all.filter(([startMs, endMs]) => endMs >= sinceMs && startMs <= (untilMs ?? nowMs))
+  if (all.length < 2 || requested.length === 0) return undefined
+  const periods = requested.slice(-MAX_PERIODS).map(([startMs, endMs]) => {
+    const end = Number.isFinite(endMs) ? formatClock(new Date(endMs)) : 'now'
+    return `${formatClock(new Date(startMs))} to ${end}`
+  })
+  const others = all.length - periods.length
+  return `periods: ${periods.join(', ')}${others > 0 ? `, and ${others} more` : ''}`
 }
 
 function summarize(problems: readonly TimelineEntry[], omitted: number): string {

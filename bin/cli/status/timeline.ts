@@ -55,7 +55,7 @@ export async function showTimeline(
   if (scope.kind === CONTROL_PLANE) await verifyCheck(session, scope.name ?? '', report)
   else if (!mentionsObjects(report)) await verifyScope(session, scope)
   if (output === 'json') await out.json(report)
-  else await out.line(formatTimeline(report, { sinceMs, nowMs }, out.paint).join('\n'))
+  else await out.line(formatTimeline(report, { sinceMs, untilMs, nowMs }, out.paint).join('\n'))
   return Number(check === true && report.entries.some(({ type }) => type === 'Problem' || type === 'Gap'))
 }
 

@@ -244,4 +244,16 @@ test('each unreachable etcd member has its own entry, until there are too many',
   ])
 })
 
+test('a problem is not listed for a time within one of its pauses', async () => {
+  await using server = await startTestServer()
+  const { registry } = server
+  const startMs = Date.now() - 600_000
+  const at = (seconds: number): string => toTime(startMs + seconds * 1_000)
+  const paused = { ...entry('web', startMs), end: at(240), pauses: [{ start: at(60), end: at(180) }] }
+  await saveEntries(registry.store, findScope(registry, namespace), [paused])
+  const count = async (from: number, to: number) =>
+    (await queryTimeline(registry, ADMIN, { since: at(from), until: at(to), kind: 'Pod' })).entries.length
+  assert.equal([await count(50, 70), await count(70, 170), await count(170, 190)], [1, 0, 1])
+})
+
 test.run()

@@ -127,4 +127,10 @@ test('replicas that fail in turn on many machines cause few entries and writes',
   assert.equal(record(lasting), record(lasting.slice(0, 2)))
 })
 
+test('the periods of a returning problem are listed for the requested time', () => {
+  const entries = record({ 0: 'Crash', 10: '', 30: 'Crash', 40: '', 50: 'Crash' })
+  const lines = formatTimeline({ entries, omitted: 0, recordedSince: '' }, { sinceMs: 20_000, nowMs: 55_000 }, plain)
+  assert.match(lines[2] ?? '', /periods: \S+:30 to \S+:40, \S+:50 to now, and 1 more$/)
+})
+
 test.run()

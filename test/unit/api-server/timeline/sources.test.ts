@@ -3,13 +3,16 @@ import * as assert from 'uvu/assert'
 import type { NewEntry } from '../../../../api-server/timeline/source.ts'
 import { BurstFinder } from '../../../../api-server/timeline/sources/error-bursts.ts'
 import { RecentEntries } from '../../../../api-server/timeline/sources/recent-entries.ts'
+import type { Pause } from '../../../../lib/timeline/api.ts'
 import { MINUTE_MS } from '../../../../lib/usage/points.ts'
 
 const test = suite("the timeline's sources")
 const START_MS = Date.parse('2027-01-01T00:00:00Z')
 const object = { kind: 'Ingress', namespace: 'shop', name: 'web' }
 
-/** Polls for three hours of 200 requests a minute, with one restart, and returns the last version of each entry. */
+const formatPeriod = ({ start, end }: Pause): string => `${start.slice(11, 16)}-${end.slice(11, 16)}`
+
+/** Polls for three hours of 200 requests a minute, with one restart, and returns each entry's last version and pauses. */
 async function findBursts(errorsAt: (minute: number) => number): Promise<string[]> {
   const createFinder = (): BurstFinder =>
     new BurstFinder({
@@ -27,8 +30,10 @@ async function findBursts(errorsAt: (minute: number) => number): Promise<string[
   const [first, second] = [createFinder(), createFinder()]
   const entries = new Map<string, string>()
   for (let minute = 0; minute < 180; minute++)
-    for (const { id, start, end, summary } of await (minute < 70 ? first : second).poll(START_MS + minute * MINUTE_MS))
-      entries.set(id, `${start.slice(11, 16)}-${end.slice(11, 16)} ${summary.split(' ')[1]}`)
+    for (const { id, start, end, summary, pauses = [] } of await (minute < 70 ? first : second).poll(
+      START_MS + minute * MINUTE_MS,
+    ))
+      entries.set(id, [formatPeriod({ start, end }), summary.split(' ')[1], ...pauses.map(formatPeriod)].join(' '))
   return [...entries.values()]
 }
 
@@ -38,7 +43,15 @@ test('a long burst is one entry with an exact count, also across a restart', asy
 
 test('a pause separates bursts, and stray errors are not listed', async () => {
   const errors: Record<number, number> = { 5: 3, 7: 3, 20: 4, 30: 50 }
-  assert.equal(await findBursts((minute) => errors[minute] ?? 1), ['00:05-00:08 6', '00:30-00:31 50'])
+  assert.equal(await findBursts((minute) => errors[minute] ?? 1), ['00:05-00:08 6 00:06-00:07', '00:30-00:31 50'])
+})
+
+test('the quiet minutes of a burst are pauses, and one in a later hour ends it', async () => {
+  const failing = [55, 56, 58, 59, 60, 62, 65]
+  assert.equal(await findBursts((minute) => (failing.includes(minute) ? 10 : 0)), [
+    '00:55-01:01 50 00:57-00:58',
+    '01:02-01:06 20 01:03-01:05',
+  ])
 })
 
 test('a server that takes over stores what it saw, separately for a recreated namespace', () => {
