@@ -1,7 +1,20 @@
 /** Reduces reports of the diagnosis to findings, and determines when each began. */
 import { MACHINE_LEASES } from '../../crds/group.ts'
-import { CronJob, DaemonSet, Deployment, Job, Lease, Machine, Pod, StatefulSet, Unit } from '../../crds/index.ts'
+import {
+  CronJob,
+  DaemonSet,
+  Deployment,
+  EndpointSlice,
+  Job,
+  Lease,
+  Machine,
+  Pod,
+  Service,
+  StatefulSet,
+  Unit,
+} from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { ACTIVE, READY } from '../../crds/unit/unit-conditions.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
 import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
@@ -18,6 +31,7 @@ import {
 import { ownerChain } from '../../lib/workloads/owner-chain.ts'
 import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import { read } from '../notifications/storage.ts'
+import { managedFieldsOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { StoredDescription, StoredEntry } from './pages.ts'
 import { type DatedFinding, type Finding, isSameProblem, UNAVAILABLE } from './plan.ts'
@@ -33,6 +47,8 @@ const MAX_DETECTION_MS = 15 * 60_000
 const NEW_OBJECT_MS = 5_000
 /** The time that a new machine has for its first report. */
 const JOIN_MS = 120_000
+/** The time of a write is rounded down to this. */
+const WRITE_PRECISION_MS = 1_000
 
 /** One finding for each object and reason. */
 export function listFindings({ problems, progressing }: FleetReport): Finding[] {
@@ -119,6 +135,7 @@ export class OnsetTracker {
   storeOutageMs = 0
   readonly #registry: Registry
   #checkedMs: number
+  #previousCheckMs = 0
   #progressing = new Map<string, Onset>()
   /** The objects that were down in the last report, if there was one. */
   #down: ReadonlySet<string> | undefined
@@ -140,16 +157,30 @@ export class OnsetTracker {
     })
     this.#progressing = new Map(report.progressing.map(({ object }) => [formatRef(object), onsetOf(object)]))
     this.#down = new Set(findings.filter(({ isDown }) => isDown).map(({ object }) => formatRef(object)))
+    this.#previousCheckMs = this.#checkedMs
     this.#checkedMs = nowMs
     return attributeToCronJobs(this.#registry, findings)
   }
 
   /** When the object of a problem that has just cleared began to serve, if that was earlier. */
-  findRecoveryMs({ object, reason }: StoredEntry, nowMs: number): number | undefined {
+  findRecoveryMs({ object, reason, isDown, end }: StoredEntry, nowMs: number): number | undefined {
+    if (object.kind === Service.kind && !object.group && isDown && end === undefined) {
+      const changedMs = this.#findEndpointsChangeMs(object)
+      // A change that the previous check saw did not end the outage.
+      return changedMs > this.#previousCheckMs ? Math.min(changedMs, nowMs) : undefined
+    }
     const conditions = this.#findRestartedUnit(object, reason)?.status?.conditions ?? []
     const serving = conditions.filter(({ type }) => type === ACTIVE || type === READY)
     const servingMs = Math.max(...serving.map(({ lastTransitionTime }) => Date.parse(lastTransitionTime)))
     return nowMs - servingMs < MAX_RECOVERY_AGE_MS ? Math.min(servingMs, nowMs) : undefined
+  }
+
+  /** The time by which a Service had its current endpoints, or 0 if it is unknown. */
+  #findEndpointsChangeMs({ namespace, name }: ObjectRef): number {
+    const slices = [...this.#registry.feed.cache(EndpointSlice).entries.from('', `${namespace}/`)]
+    const own = slices.filter(({ labels }) => labels?.[SERVICE_NAME_LABEL] === name)
+    const writes = own.flatMap((slice) => managedFieldsOf(slice) ?? []) as { readonly time?: string }[]
+    return Math.max(0, ...writes.map(({ time = '' }) => Date.parse(time) + WRITE_PRECISION_MS || 0))
   }
 
   /** The diagnosis counts a unit in a crash loop as down for the first seconds of each run. */

@@ -22,7 +22,18 @@ import { recordProblems } from '../../../api-server/timeline/recorder.ts'
 import { MAX_PAGE_ENTRIES, prune, readEntries, saveEntries } from '../../../api-server/timeline/retention.ts'
 import { openApi } from '../../../bin/cli/client/api.ts'
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
-import { ClusterRoleBinding, CronJob, Lease, Machine, Pod, RoleBinding, Unit } from '../../../crds/index.ts'
+import {
+  ClusterRoleBinding,
+  CronJob,
+  EndpointSlice,
+  Lease,
+  Machine,
+  Pod,
+  RoleBinding,
+  Service,
+  Unit,
+} from '../../../crds/index.ts'
+import { SERVICE_NAME_LABEL } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { CONTROL_PLANE, type FleetReport } from '../../../lib/diagnosis/report.ts'
@@ -254,6 +265,43 @@ test('a problem is not listed for a time within one of its pauses', async () => 
   const count = async (from: number, to: number) =>
     (await queryTimeline(registry, ADMIN, { since: at(from), until: at(to), kind: 'Pod' })).entries.length
   assert.equal([await count(50, 70), await count(70, 170), await count(170, 190)], [1, 0, 1])
+})
+
+test("a Service's outage ends when it gets the new primary's endpoint, however late that is noticed", async () => {
+  await using server = await startTestServer()
+  const { registry, admin } = server
+  await createLostPod(server)
+  const labels = { role: 'master' }
+  const conditions = [{ type: 'Ready', status: 'False', reason: 'NodeLost' }]
+  await admin.patch(Pod, 'db', { namespace, type: 'merge', body: { metadata: { labels } } })
+  await admin.patch(Pod, 'db', { namespace, type: 'merge', subresource: 'status', body: { status: { conditions } } })
+  const ports = [{ name: 'sql', port: 5432 }]
+  const spec = { selector: labels, publishNotReadyAddresses: true, ports }
+  await admin.create(Service, { metadata: { name: 'pg' }, spec }, { namespace })
+  const metadata = { name: 'pg', labels: { [SERVICE_NAME_LABEL]: 'pg' } }
+  await admin.create(EndpointSlice, { metadata, addressType: 'IPv4', ports, endpoints: [] }, { namespace })
+  const deps = { registry, diagnosis: createDiagnosisService(server, registry), log }
+  const tracker = new OnsetTracker(registry, Date.now())
+  const record = async () => {
+    await recordProblems(deps, tracker)
+    return (await queryTimeline(registry, ADMIN, { since, kind: 'Service' })).entries.find(({ isDown }) => isDown)
+  }
+  // The times of writes are whole seconds.
+  const passSecond = (fromMs: number) => until(() => Date.now() > fromMs + 1_100, { what: 'the next second' })
+  await passSecond(Date.now())
+  assert.is((await record())?.end, undefined)
+
+  const changeMs = Date.now()
+  const containers = [{ name: 'app', image: 'app' }]
+  await admin.create(Pod, { metadata: { name: 'db-1', labels }, spec: { containers } }, { namespace })
+  const status = { phase: 'Running', podIP: '10.244.1.2' }
+  await admin.patch(Pod, 'db-1', { namespace, type: 'merge', subresource: 'status', body: { status } })
+  const slice = await admin.get(EndpointSlice, 'pg', { namespace })
+  await admin.update(EndpointSlice, { ...slice, endpoints: [{ addresses: [status.podIP] }] })
+  const changedMs = Date.now()
+  await passSecond(changedMs)
+  const endMs = Date.parse((await record())?.end ?? '')
+  assert.ok(endMs >= changeMs && endMs <= changedMs + 1_000, `it ended ${endMs - changedMs} ms after the change`)
 })
 
 test.run()
