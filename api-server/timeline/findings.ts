@@ -86,10 +86,17 @@ function toFindings(problem: Problem): Finding[] {
   const isSeries = cause.reason === 'RepeatedFailures'
   const isAdvisory = isSeries || concernsOnlyData(problem) || problem.isAdvanceWarning === true
   const findings = [cause, ...otherCauses].map((each): Finding => {
+    if (object.kind === Machine.kind && each.reason === 'MachineFlapping') return toHoldBack(object, each)
     const description = describe(object, isSeries ? 'keeps failing' : summary, each)
     return { object, description, isDown: isSeries ? undefined : isDown, isAdvisory, since: each.since }
   })
   return isSeries && isDown ? [...findings, toOutage({ object, message: summary })] : findings
+}
+
+/** Omits the deadline and the count, which change while the problem lasts. Each hold-back has an entry with those. */
+function toHoldBack(object: ObjectRef, cause: Cause): Finding {
+  const message = cause.message.split('; the last time, ').at(-1) ?? ''
+  return { object, description: describe(object, 'keeps failing', { ...cause, message }), since: cause.since }
 }
 
 function describe(subject: ObjectRef, summary: string, cause: Cause): StoredDescription {

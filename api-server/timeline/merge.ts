@@ -9,6 +9,7 @@ import { groupBy } from '../../lib/util/group-by.ts'
 import { CRASH_REASONS, MERGE_MS, REBOOTED, UNAVAILABLE } from './plan.ts'
 import { byStart } from './retention.ts'
 import { CRASHED, JOB_FAILED, OOM_KILLED } from './sources/crashes.ts'
+import { ISOLATED, ISOLATION_STEPS } from './sources/isolation.ts'
 import { OFFENSES } from './sources/offenses.ts'
 import { isInterruption } from './visibility.ts'
 
@@ -49,6 +50,8 @@ export function mergeEntries(entries: readonly TimelineEntry[], nowMs: number): 
   for (const group of groupUnmerged(interruptions, ({ object, reason }) => `${object.namespace} ${reason}`))
     mergeInterruptions(group)
   const identifyObject = ({ object }: TimelineEntry): string => formatRef(object)
+  const steps = spans.filter(({ entry }) => entry.type === 'Failover' && ISOLATION_STEPS.includes(entry.reason))
+  for (const group of groupUnmerged(steps, identifyObject)) mergeIsolations(group)
   const deployments = spans.filter(({ entry }) => entry.type === 'Deployment')
   for (const group of groupUnmerged(problems, identifyObject)) {
     mergeReboots(group)
@@ -106,6 +109,21 @@ function mergeInterruptions(spans: readonly Span[]): void {
     const { start } = span.entry
     if (current && (current.entry.end ?? start) >= start) absorb(current, span)
     else current = span
+  }
+}
+
+/** A machine that was isolated for its silence reveals the underlying fault when it reports again. */
+function mergeIsolations(steps: readonly Span[]): void {
+  let current: Span | undefined
+  for (const step of steps) {
+    if (step.entry.reason !== ISOLATED) current = undefined
+    else if (current === undefined || step.startMs - current.startMs > MERGE_MS) current = step
+    else {
+      const { cause = '' } = current.entry
+      const { cause: later = '' } = step.entry
+      if (!cause.includes(later)) current.entry = { ...current.entry, cause: `${cause}; then ${later}` }
+      step.isMerged = true
+    }
   }
 }
 

@@ -8,6 +8,10 @@ import { type Detector, type Finding, toRef } from './detector.ts'
 
 /** Shorter than the silence after which an agent gives up a WireGuard session. */
 const RECENT_HEARTBEAT_MS = 5_000
+export const ISOLATED = 'Isolated'
+const HELD_BACK = 'HeldBack'
+const RETURNED = 'ReturnedToService'
+export const ISOLATION_STEPS: readonly string[] = [ISOLATED, HELD_BACK, RETURNED]
 
 export const isolationChanges: Detector<Machine> = {
   kind: Machine,
@@ -20,11 +24,11 @@ function findIsolationChange({ status }: Readonly<Machine>, machine: Readonly<Ma
   const current = machine.status?.isolation
   if (current === undefined || (current.phase === previous?.phase && current.reason === previous.reason)) return []
   const common = { type: 'Failover', object: toRef(machine), cause: current.message } as const
-  if (current.phase === 'Isolated') return [{ ...common, reason: 'Isolated', summary: 'was taken out of service' }]
-  if (current.phase === 'HeldBack') return [{ ...common, reason: 'HeldBack', summary: describeHoldBack(current) }]
+  if (current.phase === 'Isolated') return [{ ...common, reason: ISOLATED, summary: 'was taken out of service' }]
+  if (current.phase === 'HeldBack') return [{ ...common, reason: HELD_BACK, summary: describeHoldBack(current) }]
   if (!isOutOfService(previous)) return []
   const cause = isDeclaredRepaired(current) ? 'it was uncordoned' : undefined
-  return [{ ...common, reason: 'ReturnedToService', summary: 'returned to service', cause }]
+  return [{ ...common, reason: RETURNED, summary: 'returned to service', cause }]
 }
 
 /** A machine that reaches no peer reports a problem of its own instead. */

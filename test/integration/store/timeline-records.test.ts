@@ -304,4 +304,20 @@ test("a Service's outage ends when it gets the new primary's endpoint, however l
   assert.ok(endMs >= changeMs && endMs <= changedMs + 1_000, `it ended ${endMs - changedMs} ms after the change`)
 })
 
+test('the problem of a held-back machine names the fault, and no deadline', async () => {
+  await using server = await startTestServer()
+  const { registry, admin } = server
+  const now = toTime(Date.now())
+  const conditions = [{ type: 'Ready', status: 'True', reason: 'Ready', message: '', lastTransitionTime: now }]
+  const failure = { reason: 'PodNetwork', message: 'its probes are lost', failures: 3, failedAt: now }
+  const status = { conditions, isolation: { phase: 'HeldBack', until: toTime(Date.now() + 60_000), ...failure } }
+  await admin.create(Machine, { metadata: { name: 'm1' } })
+  await admin.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body: { status } })
+  const deps = { registry, diagnosis: createDiagnosisService(server, registry), log }
+  await recordProblems(deps, new OnsetTracker(registry, Date.now()))
+  const { entries } = await queryTimeline(registry, ADMIN, { since, kind: 'Machine' })
+  const problem = entries.find(({ reason }) => reason === 'MachineFlapping')
+  assert.equal([problem?.summary, problem?.cause], ['keeps failing', failure.message])
+})
+
 test.run()

@@ -143,4 +143,13 @@ test('a crash loop on several machines is one entry that names none', () => {
   }
 })
 
+test('a machine is taken out of service once for each failure, with all its causes', () => {
+  const step = (text: string, cause: string) => problem(`Machine ${text}`, { type: 'Failover', cause })
+  const next = [step('HeldBack 20-20', 'probes are lost'), step('Isolated 25-25', 'probes are lost')]
+  expectMerged(
+    [step('Isolated 0-0', 'it is silent'), step('Isolated 6-6', 'probes are lost'), ...next],
+    [step('Isolated 0-0', 'it is silent; then probes are lost'), ...next],
+  )
+})
+
 test.run()
