@@ -85,6 +85,8 @@ step('the member of a dead host is rebuilt on its replacement', async () => {
   await guide.follow("Replace a member's machine")
   guide.assertComplete()
   assert.is(await query(member, 'SELECT item FROM orders ORDER BY item'), 'anchor\nbuoy')
+  // The dead host may have been maintaining the repository, and its lock would last 30 minutes.
+  await fleet.run('flotilla backups restic unlock --remove-all')
 })
 
 step('a standby is not ready while its replay is stalled', async () => {
