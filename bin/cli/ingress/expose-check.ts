@@ -21,7 +21,17 @@ import { type CheckSummary, MAX_NAMED, summarizeCheck } from './proxy-checks.ts'
 const POLL_MS = 500
 const SILENT_ROUNDS = 4
 
-/** Throws if a proxy does not serve the Ingress in time. Warns of whatever could not be checked. */
+/** The check has completed, and the route does not work. */
+export class NotServedError extends Error {}
+
+/** Whether a proxy reaches an endpoint of the Ingress now. False if that cannot be checked. */
+export async function isServed(session: Session, name: string, target: Target): Promise<boolean> {
+  if (!(await hasFeature(session, 'IngressChecks'))) return false
+  const check = await readCheck(session, name, target).catch(ignoreApiError(404))
+  return (check?.proxies ?? []).some(({ endpoints }) => endpoints.some(({ answer }) => answer === 'open'))
+}
+
+/** Throws `NotServedError` if a proxy does not serve the Ingress in time. Warns of whatever could not be checked. */
 export async function checkExposure(session: Session, name: string, target: Target, timeoutMs: number): Promise<void> {
   const { out, signal } = session
   if (!(await hasFeature(session, 'IngressChecks'))) return await checkWithOldServer(session, target)
@@ -76,8 +86,7 @@ async function conclude(
   if (causes.length > 0) {
     const [ingress] = await assess(session, [{ kind: INGRESSES.kind, group: INGRESSES.group, namespace, name }])
     const steps = ingress?.tone === 'good' ? [] : (ingress?.next ?? []).map(printable)
-    const retry = `the objects were kept; run this command again, or "flotilla why ingress/${namespace}/${name}"`
-    throw new Error([`${reference} is not served by every proxy`, ...causes, ...steps, retry].join('\n  '))
+    throw new NotServedError([`${reference} is not served by every proxy`, ...causes, ...steps].join('\n  '))
   }
   const unready = `the route answers 503 until ${reference} is ready, so its connections were not checked`
   if (lacksEndpoints) out.warn(backendCause ? `${unready}; ${backendCause}` : unready)
@@ -100,9 +109,7 @@ async function checkWithOldServer(
   if (blocksMachine(selecting, targetPort)) {
     const cause = printable(describeSources(selecting, targetPort) ?? '')
     const next = `run "flotilla upgrade", or open the port with "flotilla set isolation ${namespace}" or in your own policy`
-    throw new Error(
-      `the proxies of other machines cannot reach ${reference}: ${cause}; the objects were kept, so ${next}`,
-    )
+    throw new NotServedError(`the proxies of other machines cannot reach ${reference}: ${cause}; ${next}`)
   }
   session.out.warn(
     'the route was not checked, because the server is too old; the machines may need a few seconds to serve it',

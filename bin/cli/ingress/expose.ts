@@ -7,6 +7,7 @@ import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Service } from '../../../crds/kubernetes/index.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { retryOnConflict } from '../../../lib/client/conflicts.ts'
 import { isForeignRouteConflict } from '../../../lib/client/message-compat.ts'
 import {
   DEPLOYMENTS,
@@ -21,11 +22,13 @@ import {
   UNITS,
 } from '../../../lib/client/resources.ts'
 import { workloadName } from '../../../lib/compose/names.ts'
-import { applyObject } from '../../../lib/manifests/apply-object.ts'
+import { type Applied, applyObject } from '../../../lib/manifests/apply-object.ts'
 import { readObject, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
+import type { Change } from '../objects/atomic/change.ts'
 import { asUnit, unitNameOf } from '../units/units.ts'
-import { checkExposure } from './expose-check.ts'
+import { checkExposure, isServed, NotServedError } from './expose-check.ts'
+import { handleFailedCheck } from './expose-revert.ts'
 import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, type Workload, workloadTarget } from './expose-target.ts'
 import { findObject, type Routing, readRouting } from './objects.ts'
 import {
@@ -57,6 +60,8 @@ export interface ExposeOptions {
 
 /** Marks the objects that this command may update; the value is the exposed object. */
 const EXPOSES = 'flotilla.dev/exposes'
+/** Agents update the status of a failing unit often. */
+const MAX_CONFLICTS = 20
 const WORKLOAD_WORDS: readonly (readonly [RegExp, ResourceType])[] = [
   [/^(?:deployments?|deploy)(?:\.apps)?$/i, DEPLOYMENTS],
   [/^(?:statefulsets?|sts)(?:\.apps)?$/i, STATEFUL_SETS],
@@ -87,10 +92,17 @@ export async function expose(session: Session, word: string, options: ExposeOpti
   const checked = await write(session, changedUnit, objects, true)
   const conflict = checked.warnings.find(isForeignRouteConflict)
   if (conflict !== undefined) throw new Error(`cannot expose ${reference}: ${conflict}`)
-  const { lines, warnings } = options.dryRun ? checked : await write(session, changedUnit, objects, false)
+  const isChecked = options.wait && !options.dryRun
+  const isUpdate = checked.changes.length > 0 && findIngress(routing, namespace, name) !== undefined
+  const wasServed = isChecked && isUpdate && (await isServed(session, name, target))
+  const { lines, warnings, changes } = options.dryRun ? checked : await write(session, changedUnit, objects, false)
   for (const warning of new Set(warnings)) out.note(`Warning: ${warning}`)
   const check = async (): Promise<void> => {
-    if (options.wait && !options.dryRun) await checkExposure(session, name, target, timeoutMs)
+    if (!isChecked) return
+    await checkExposure(session, name, target, timeoutMs).catch(async (error: unknown) => {
+      if (!(error instanceof NotServedError)) throw error
+      throw await handleFailedCheck(session, error, { ingress: `ingress/${namespace}/${name}`, changes, wasServed })
+    })
   }
   if (options.output !== undefined) {
     const all = [...(changedUnit ? [manifestOf(changedUnit)] : []), ...objects.map(([, object]) => object)]
@@ -202,29 +214,44 @@ function manifestOf({ apiVersion, kind, metadata: { name, labels, annotations },
   return { apiVersion, kind, metadata, spec: unbound }
 }
 
+interface Written {
+  readonly lines: string[]
+  readonly warnings: string[]
+  readonly changes: Change[]
+}
+
+/** Each write is conditional on the version that was read, so that a revert takes back nobody else's change. */
 async function write(
-  { api, signal }: Session,
+  session: Session,
   unit: Unit | undefined,
   objects: readonly (readonly [ResourceType, ApiObject])[],
   dryRun: boolean,
-): Promise<{ readonly lines: string[]; readonly warnings: string[] }> {
-  const [lines, warnings]: [string[], string[]] = [[], []]
-  if (unit !== undefined) {
-    const { name, uid, labels } = unit.metadata
-    const body = { metadata: { uid, labels }, spec: { ports: unit.spec.ports, template: unit.spec.template } }
-    const call = { contentType: 'application/merge-patch+json', query: { dryRun: dryRun ? 'All' : undefined } }
-    await api.request('PATCH', objectPath(UNITS, name), {
-      ...call,
-      body,
-      signal,
-      onWarning: (text) => warnings.push(text),
-    })
-    lines.push(`${qualifiedName(UNITS, name)} configured`)
+): Promise<Written> {
+  const { api, signal } = session
+  const written: Written = { lines: [], warnings: [], changes: [] }
+  const record = (type: ResourceType, { outcome, before, object, warnings }: Applied): void => {
+    const { namespace, name } = object.metadata
+    written.lines.push(`${qualifiedName(type, name)} ${outcome}`)
+    written.warnings.push(...warnings)
+    if (outcome !== 'unchanged') written.changes.push({ type, namespace, name, before, after: object })
   }
-  for (const [type, object] of objects) {
-    const applied = await applyObject(api, type, object, { dryRun, signal })
-    lines.push(`${qualifiedName(type, object.metadata.name)} ${applied.outcome}`)
-    warnings.push(...applied.warnings)
-  }
-  return { lines, warnings }
+  if (unit !== undefined) record(UNITS, await retryOnConflict(MAX_CONFLICTS, () => patchUnit(session, unit, dryRun)))
+  for (const [type, object] of objects)
+    record(type, await applyObject(api, type, object, { dryRun, isConditional: true, signal }))
+  return written
+}
+
+async function patchUnit({ api, signal }: Session, { metadata, spec }: Unit, dryRun: boolean): Promise<Applied> {
+  const { name, uid, labels } = metadata
+  const before = await readObject(api, UNITS, name, { signal })
+  const { resourceVersion } = before.metadata
+  const warnings: string[] = []
+  const { value } = await api.request('PATCH', objectPath(UNITS, name), {
+    contentType: 'application/merge-patch+json',
+    query: { dryRun: dryRun ? 'All' : undefined },
+    body: { metadata: { uid, resourceVersion, labels }, spec: { ports: spec.ports, template: spec.template } },
+    signal,
+    onWarning: (text) => warnings.push(text),
+  })
+  return { outcome: 'configured', before, object: value as ApiObject, warnings }
 }

@@ -39,6 +39,10 @@ export function backendScenarios<T>(test: Test<T>, fleetOf: () => IngressFleet):
       assert.match(output, 'Served by the proxies on m1, m2, m3.')
       assert.equal(await listStatuses('page.example'), [200, 200, 200])
     }
+    const wrongPort = await run('expose deployment/page --host page.example --port 9090 --no-tls --timeout 6s')
+    assert.is(wrongPort.code, 1)
+    assert.match(wrongPort.stderr, 'the changes were reverted')
+    await untilAnswered(fleetOf().addresses, 'http://page.example/', 'page')
     const [pod] = (await lab.product.admin.list(Pod, { ...IN_DB, labelSelector: 'app=page' })).items
     const script = `fetch('http://${pod?.status?.podIP}:8080').then(() => 'open', ({ cause }) => cause.code).then(console.log)`
     const node = await findNodeBinary(lab)

@@ -42,9 +42,15 @@ export interface Reverter {
   finish(): Promise<Reverted[]>
 }
 
+/** The part of a transaction that a revert needs. */
+export interface Writes extends Pick<Transaction, 'session' | 'writeSession' | 'applied' | 'snapshots' | 'deletions'> {
+  readonly changes: readonly Change[]
+  readonly options: Pick<Transaction['options'], 'fieldManager' | 'serverSide'>
+}
+
 interface Context {
   readonly session: Session
-  readonly transaction: Transaction
+  readonly transaction: Writes
   readonly untilMs: number
   readonly unhealthyObjects: readonly Reference[]
   readonly open: Set<Change>
@@ -74,11 +80,7 @@ const RETRY_DELAY_MS = 1_000
 export const isAutoscaler = ({ type }: Change): boolean => type.kind === AUTOSCALERS.kind
 
 /** Retries through a server outage until `untilMs`, on the monotonic clock. */
-export function createReverter(
-  transaction: Transaction,
-  unhealthyObjects: readonly Reference[],
-  untilMs: number,
-): Reverter {
+export function createReverter(transaction: Writes, unhealthyObjects: readonly Reference[], untilMs: number): Reverter {
   const { writeSession: session, changes, snapshots } = transaction
   const open = new Set(withSnapshots(changes, snapshots).toReversed())
   const results = new Map<Change, Reverted>()
