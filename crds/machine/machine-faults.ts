@@ -1,5 +1,6 @@
 /** The conditions of a machine that is Ready, but cannot write to its disk or manage containers. */
 import type { Condition } from '../kind/metadata.ts'
+import { type Isolation, isOutOfService } from './isolation.ts'
 
 /** A disk that the machine needs has failed. Exists only while True. */
 export const DISK_FAILURE = 'DiskFailure'
@@ -35,9 +36,13 @@ export function describeFault({ type, reason }: Condition): string {
   return type === DISK_FAILURE ? `has a failed disk (${reason})` : 'cannot manage containers (Docker is not working)'
 }
 
-/** The reason under which `flotilla status` lists the machine's most serious fault. */
-export function summarizeFault(machine: MachineConditions): string | undefined {
+export type MachineFaults = MachineConditions & { readonly status?: { readonly isolation?: Isolation | undefined } }
+
+/** The reason of the machine's most serious disk or Docker fault, or else the phase of its isolation. */
+export function summarizeFault(machine: MachineFaults): string | undefined {
   if (findDiskFailure(machine)) return DISK_FAILURE
   if (findDockerFailure(machine)) return 'DockerNotReady'
-  return machine.status?.conditions?.find(({ type }) => type === VOLUME_DISK_FAILURE)?.type
+  const { conditions = [], isolation } = machine.status ?? {}
+  if (conditions.some(({ type }) => type === VOLUME_DISK_FAILURE)) return VOLUME_DISK_FAILURE
+  return isOutOfService(isolation) ? isolation.phase : undefined
 }

@@ -9,7 +9,7 @@ import { Isolation, PeerLink } from './isolation.ts'
 import { LastReboot } from './last-reboot.ts'
 import { LeftBehindData } from './left-behind-data.ts'
 import { ClosedSockets, MachineSockets } from './listening-sockets.ts'
-import { type MachineConditions, summarizeFault } from './machine-faults.ts'
+import { type MachineFaults, summarizeFault } from './machine-faults.ts'
 import { Offender } from './offenders.ts'
 import { PortConflicts } from './port-conflicts.ts'
 import { checkPublicAddress } from './public-address.ts'
@@ -329,8 +329,8 @@ export const Machine = defineKind({
       name: 'Fault',
       type: 'string',
       jsonPath: '.status.conditions[?(@.type=="DiskFailure")].type',
-      description: 'Failure of a disk or of Docker.',
-      cell: (machine) => summarizeFault(machine as MachineConditions) ?? null,
+      description: 'Failure of a disk or of Docker, or else Isolated or HeldBack.',
+      cell: (machine) => summarizeFault(machine as MachineFaults) ?? null,
     },
   ],
 })

@@ -87,7 +87,7 @@ spec:
         - name: Fault
           type: string
           jsonPath: .status.conditions[?(@.type=="DiskFailure")].type
-          description: Failure of a disk or of Docker.
+          description: Failure of a disk or of Docker, or else Isolated or HeldBack.
       subresources:
         status: {}
       schema:
