@@ -30,6 +30,8 @@ const DISCORD_USER_AGENT = `DiscordBot (https://flotilla.dev, ${packageFile.vers
 /** OpenSSL's codes for a certificate that no trusted CA has signed. */
 const UNKNOWN_CA = /SELF_SIGNED|UNABLE_TO_(?:VERIFY_LEAF|GET_ISSUER)|CERT_SIGNATURE_FAILURE/
 const TRUST_CA = 'if the server has a private CA, repeat "flotilla notify add" with --ca-bundle FILE'
+const INCOMPLETE_BUNDLE = "the CA bundle does not complete the server's certificate chain"
+const BUNDLE_CONTENT = 'the bundle must contain the root CA and every intermediate CA that the server does not send'
 
 /** The public CAs stay trusted, because a private receiver often has a public heartbeat. It keeps no connection. */
 export function createTrustingAgent(caBundle: string): Agent {
@@ -63,7 +65,8 @@ export async function callWebhook(webhook: Webhook, signal: AbortSignal, payload
     if (error instanceof DeadlineError) return unavailable(`no response within ${TIMEOUT_MS / 1_000} s`)
     const { code, name } = error as NodeJS.ErrnoException
     const failure = `the request failed (${code ?? name})`
-    return unavailable(UNKNOWN_CA.test(code ?? '') ? `${failure}; ${TRUST_CA}` : failure)
+    if (!UNKNOWN_CA.test(code ?? '')) return unavailable(failure)
+    return unavailable(`${failure}; ${httpsAgent ? INCOMPLETE_BUNDLE : TRUST_CA}; ${BUNDLE_CONTENT}`)
   }
 }
 

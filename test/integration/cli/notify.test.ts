@@ -7,7 +7,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
-import { createPrivateCa, writeTempFile } from '../../support/network/private-ca.ts'
+import { createChain, createPrivateCa, writeTempFile } from '../../support/network/private-ca.ts'
 import { type Receiver, startReceiver, TOKEN } from '../../support/network/receiver.ts'
 import { ingress, listOf } from '../../support/objects/workload-objects.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -15,6 +15,7 @@ import { until } from '../../support/until.ts'
 
 const test = suite('notify')
 const INGRESS = 'ingress/default/shop'
+const INCOMPLETE_BUNDLE = /\(\w+\); the CA bundle does not complete .*the root CA and every intermediate CA/
 let server: TestServer | undefined
 let receiver: Receiver
 let dataDir: string
@@ -124,8 +125,22 @@ test('a receiver of any format can have a private CA, which no other receiver tr
     testWith('json'),
     testWith('slack', '--ca-bundle', bundle, '--url', wrongHost),
   ])
-  for (const { stderr } of [otherCa, removed]) assert.match(stderr, untrusted)
+  assert.match(removed.stderr, untrusted)
+  assert.match(otherCa.stderr, INCOMPLETE_BUNDLE)
   assert.match(mismatch.stderr, 'ERR_TLS_CERT_ALTNAME_INVALID')
+})
+
+test('a CA bundle with half of the chain is reported with what it must contain', async () => {
+  const { root, intermediate, server } = await createChain()
+  await using secure = await startReceiver('localhost', server)
+  const bundles = { UNABLE_TO_VERIFY_LEAF_SIGNATURE: root, UNABLE_TO_GET_ISSUER_CERT: intermediate }
+  for (const [code, bundle] of Object.entries(bundles)) {
+    await secure.addTo(target(), 'hook', '--after', '1h', '--ca-bundle', writeTempFile(bundle))
+    const { stderr } = await flotilla('notify test hook')
+    assert.match(stderr, `(${code})`)
+    assert.match(stderr, INCOMPLETE_BUNDLE)
+    assert.not.match(stderr, '--ca-bundle')
+  }
 })
 
 test('the command and the server reject a CA bundle that is not a list of certificates', async () => {
