@@ -46,7 +46,8 @@ export interface Message extends Readonly<Texts> {
 
 /** A halted update is not among these, because the diagnosis reports it as a problem. */
 export const UPDATE_RESULTS: ReadonlyMap<string | undefined, string> = new Map([
-  ['Complete', 'has finished its update'],
+  // A requested reboot ends in this phase too.
+  ['Complete', 'has completed its reboots'],
   ['Incomplete', 'has finished its update, but not on every machine'],
   ['RolledBack', 'has rolled back its update'],
 ])

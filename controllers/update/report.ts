@@ -157,8 +157,6 @@ function summarizePhase(rollout: Rollout): PhaseSummary {
 
 function summaryOf(rollout: Rollout): string {
   const { policy, members, locks, failures } = rollout
-  const release = releaseOf(policy)
-  const updated = `${updatedIn(rollout)} of ${members.length} ${release ? `run ${release.version}` : 'need no reboot'}`
   const named = (updateState: string) => members.filter((each) => each.updateState === updateState).map(nameOf)
   const silent = members.filter(({ machine }) => !isMachineReady(machine)).map(nameOf)
   const retrying = members.flatMap(({ machine: { metadata, status }, updateState, holdsLock }) =>
@@ -167,7 +165,7 @@ function summaryOf(rollout: Rollout): string {
       : [],
   )
   const parts = [
-    ['updating', locks.grants.flatMap(({ machine }) => machine ?? [])],
+    [releaseOf(policy) ? 'updating' : 'rebooting', locks.grants.flatMap(({ machine }) => machine ?? [])],
     ['failed', failures.map(nameOf)],
     ['cannot be updated', named('unable')],
     ['reboots are off', named('manual')],
@@ -177,9 +175,15 @@ function summaryOf(rollout: Rollout): string {
     ['not ready', silent],
     ['channel', [channelFault(policy) ?? []].flat()],
   ] as const
-  return [updated, ...parts.flatMap(([what, names]) => (names.length === 0 ? [] : `${what}: ${listed(names)}`))].join(
-    '; ',
-  )
+  const details = parts.flatMap(([what, names]) => (names.length === 0 ? [] : `${what}: ${listed(names)}`))
+  return [describeProgress(rollout), ...details].join('; ')
+}
+
+function describeProgress(rollout: Rollout): string {
+  const release = releaseOf(rollout.policy)
+  const [updated, total] = [updatedIn(rollout), rollout.members.length]
+  if (release) return `${updated} of ${total} run ${release.version}`
+  return updated === total ? 'no further reboot is pending' : `${updated} of ${total} need no reboot`
 }
 
 function channelFault({ status }: Rollout['policy']): string | undefined {

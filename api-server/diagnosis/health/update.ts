@@ -15,6 +15,7 @@ import type { Assessment, Notice } from '../../../lib/diagnosis/report.ts'
 import { explainUpdate, findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import { needsReboot } from '../../../lib/update/members.ts'
+import { abbreviateList } from '../../../lib/util/text.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { View } from '../view.ts'
 import {
@@ -30,6 +31,7 @@ import {
   toObjectRef,
 } from './result.ts'
 
+const MAX_NAMED = 5
 const LOCK_GRACE_MS = HOUR_MS
 const BLOCKED_UPDATE_GRACE_MS = HOUR_MS
 
@@ -71,18 +73,10 @@ export function findManualReboots(view: View): Notice[] {
 
 /** A rollout that waits for approval or for a maintenance window is healthy. */
 export function assessUpdatePolicy(policy: Readonly<UpdatePolicy>, view: View): Assessment {
-  const {
-    phase = 'new',
-    updated = 0,
-    total = 0,
-    haltedReason,
-    awaiting,
-    conditions,
-    holders = [],
-  } = policy.status ?? {}
+  const { phase = 'new', haltedReason, awaiting, conditions, holders = [] } = policy.status ?? {}
   const channel = findCondition(conditions, CHANNEL_READY)
   const next = [`flotilla update status ${policy.metadata.name}`]
-  const counts = `${updated} of ${total} machines updated`
+  const counts = describeProgress(policy)
   if (haltedReason !== undefined) {
     const machines = view.list(Machine).filter(({ metadata }) => listsFailedMachine(haltedReason, metadata.name))
     const failure = failed(policy, 'UpdateHalted', haltedReason, { related: machines.map(toObjectRef) })
@@ -101,6 +95,15 @@ export function assessUpdatePolicy(policy: Readonly<UpdatePolicy>, view: View): 
   const assessment = toBriefAssessment(policy, `is ${phase}: ${counts}`, holders.length > 0 ? PROGRESSING : HEALTHY)
   if (awaiting) return { ...assessment, because: [awaiting.message], next }
   return isRollingOut(policy) ? { ...assessment, because: [progress], next } : assessment
+}
+
+/** A requested reboot updates nothing, and a machine is counted before it releases its reboot lock. */
+function describeProgress(policy: Readonly<UpdatePolicy>): string {
+  const { updated = 0, total = 0, version } = policy.status ?? {}
+  const rebooting = rebootLocksOf(policy).grants.flatMap(({ machine }) => machine ?? [])
+  if (rebooting.length > 0 && (version === undefined || updated === total))
+    return `rebooting ${abbreviateList(rebooting, MAX_NAMED)}`
+  return `${updated} of ${total} machines ${version === undefined ? 'need no reboot' : 'updated'}`
 }
 
 export function isRollingOut({ status }: Readonly<UpdatePolicy>): boolean {

@@ -80,5 +80,15 @@ function addReboot(program: Command, io: Io): void {
     .action((machines, options) =>
       runClient(io, options, async (session) => (await import('./update-actions.ts')).reboot(session, machines)),
     )
-  withExamples(command, ['flotilla reboot m1', 'flotilla why machine/m1        show what the reboot is waiting for'])
+  command.addHelpText(
+    'after',
+    `
+An UpdatePolicy must select the machine, because policies grant the reboot locks. A new fleet has none.
+The reboot waits for the policy's maintenance window, and while the policy is paused.`,
+  )
+  withExamples(command, [
+    'flotilla update window 02:00   create a policy that allows reboots from 02:00',
+    'flotilla reboot m1',
+    'flotilla why machine/m1        show what the reboot is waiting for',
+  ])
 }

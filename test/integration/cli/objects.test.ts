@@ -167,6 +167,7 @@ test('update commands show and control rollouts', async () => {
   await fleet.admin.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body: { status: staged } })
   assert.match((await flotilla('why machine/m1')).stdout, /update: Staged 2\.0\n.*no UpdatePolicy selects it/)
   assert.match((await flotilla('reboot m1')).stderr, /no UpdatePolicy selects m1.*flotilla exec m1 -- systemctl reboot/)
+  assert.match((await flotilla('reboot --help')).stdout, /An UpdatePolicy must select the machine.*update window/s)
   for (const name of ['web', 'db'])
     await fleet.admin.create(UpdatePolicy, {
       metadata: { name },

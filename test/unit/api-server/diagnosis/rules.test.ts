@@ -168,6 +168,18 @@ test('each failing condition of a machine is a problem', async () => {
   assert.equal(await listReasons(machine({ conditions }), LEADER), ['IngressNotReady', 'DiskPressure'])
 })
 
+test('a requested reboot is not described as an update', async () => {
+  const describe = async (status: object) => {
+    const { assessment } = await assessFirst([own('UpdatePolicy', {}, { phase: 'RollingOut', total: 3, ...status })])
+    return assessment?.verdict
+  }
+  const lock = { holders: ['id'], grants: [{ holder: 'id', machine: 'm2', grantedAt: ago(5) }] }
+  assert.is(await describe({ updated: 2 }), 'is RollingOut: 2 of 3 machines need no reboot')
+  assert.is(await describe({ ...lock, updated: 3 }), 'is RollingOut: rebooting m2')
+  assert.is(await describe({ ...lock, updated: 3, version: '2.0' }), 'is RollingOut: rebooting m2')
+  assert.is(await describe({ ...lock, updated: 1, version: '2.0' }), 'is RollingOut: 1 of 3 machines updated')
+})
+
 test('a reboot that no policy will perform is a notice', async () => {
   const { report } = await assessFirst([machine({ conditions: [READY], update: { phase: 'Staged' } })])
   assert.match(report.notices[0]?.message ?? '', 'needs a reboot; no UpdatePolicy selects it')

@@ -1,6 +1,7 @@
 /** What the update controller decides, rule by rule, on fleets in memory. Longer than 400 lines: it is one list of rules. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { describeUpdate } from '../../../../api-server/notifications/message.ts'
 import { POSTPONED_ANNOTATION } from '../../../../controllers/update/reboot-lock.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { REBOOT_BLOCKED, REBOOT_REQUEST } from '../../../../crds/update-policy/reboot-locks.ts'
@@ -446,6 +447,21 @@ test('a manually requested reboot waits for a reboot lock', () => {
   fleet.settle()
   const boots = [...fleet.machines.values()].map(({ status }) => status?.bootID)
   assert.equal([boots, fleet.versions(), fleet.policy.status?.phase], [['a-3', 'b-3', 'c-2'], { '2.0': 3 }, 'Complete'])
+})
+
+test('the messages about a requested reboot do not call it an update', () => {
+  const fleet = new Fleet([policyOf({})], [machineOf('a'), machineOf('b')])
+  const progress = () => fleet.policy.status?.conditions?.find(({ type }) => type === 'Progressing')?.message
+  fleet.settle()
+  fleet.change('a', (machine) => ({
+    ...machine,
+    metadata: { ...machine.metadata, annotations: { [REBOOT_REQUEST]: machine.status?.bootID ?? '' } },
+  }))
+  fleet.play('a')
+  fleet.control()
+  assert.is(progress(), '1 of 2 need no reboot; rebooting: a')
+  fleet.settle()
+  assert.is(describeUpdate(fleet.policy).summary, 'has completed its reboots: no further reboot is pending')
 })
 
 test('a requested reboot whose drain times out is recorded, and the policy is not complete until it succeeds', () => {
