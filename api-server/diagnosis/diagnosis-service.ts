@@ -1,5 +1,6 @@
 /** Runs the diagnosis on the watch cache, with the state of the servers and the store that only a server knows. */
 
+import { hostname } from 'node:os'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import {
@@ -64,7 +65,8 @@ export function createDiagnosisService(options: DiagnosisOptions, registry: Regi
     storeTimeoutMs?: number,
   ): Promise<readonly [Diagnoser, Viewer]> => {
     loading ??= import('./index.ts').then(({ createDiagnoser }) => createDiagnoser(createCacheSource(registry.feed)))
-    const [diagnoser, outage] = await Promise.all([loading, checkStore(registry, storeTimeoutMs)])
+    const [diagnoser, error] = await Promise.all([loading, checkStore(registry, storeTimeoutMs)])
+    const outage = error && describeOutage(canSeeServers ? `server ${hostname()}` : 'this server', error)
     const controlPlane = async (): Promise<ControlPlaneState> => {
       const [own, members] = await Promise.all([readServerStatus(options), outage ? [outage] : checkMembers()])
       const { statuses, olderServers } = announcedStatuses(registry)
@@ -97,17 +99,22 @@ export function createDiagnosisService(options: DiagnosisOptions, registry: Regi
 }
 
 /** Also brings the cache up to date with writes through other servers. */
-async function checkStore(
-  registry: Registry,
-  timeoutMs = scaledTimeout(STORE_TIMEOUT_MS),
-): Promise<StoreFailure | undefined> {
+async function checkStore(registry: Registry, timeoutMs = scaledTimeout(STORE_TIMEOUT_MS)): Promise<Error | undefined> {
   try {
     await withDeadline(undefined, timeoutMs, () => registry.cacheSync.ensure())
     return undefined
   } catch (error) {
-    const effect = 'so nothing can change and this report may be outdated'
-    const message = `the store is unreachable, is overloaded or has lost its quorum, ${effect}: ${(error as Error).message}`
-    return { reason: 'StoreUnavailable', message }
+    return error as Error
+  }
+}
+
+/** A server cannot tell an outage of the store from its own isolation, during which the others keep working. */
+function describeOutage(server: string, error: Error): StoreFailure {
+  const effect = 'so it accepts no changes and its report may be outdated'
+  const causes = 'either this server is cut off, or the store is down, is overloaded or has lost its quorum'
+  return {
+    reason: 'StoreUnavailable',
+    message: `${server} gets no answer from the store, ${effect}; ${causes}: ${error.message}`,
   }
 }
 
@@ -159,7 +166,8 @@ async function checkAvailability(
   const related = silent.map((name) => ({ kind: Machine.kind, group: Machine.group, name: hostOfMemberName(name) }))
   if (available?.status !== 'False') return [{ reason: 'MemberUnreachable', message, related }]
   // Overloaded members miss the deadline of a status request while they still form a quorum.
-  if (!(await isStoreAnswering())) return [{ reason: 'QuorumLost', message }]
+  if (!(await isStoreAnswering()))
+    return [{ reason: 'QuorumLost', message: `${message} (as seen from server ${hostname()})` }]
   const slow = silent.join(', ')
   return [
     {

@@ -24,11 +24,15 @@ export async function run(deps: NotifierDeps, signal: AbortSignal): Promise<void
   const isLeader = registry.store.shared ? createElection(registry, deps.name) : async () => true
   const senders = new Map<string | undefined, Sender>()
   const reconcile = async (): Promise<Result> => {
-    const all = list<NotificationReceiver>(registry, NotificationReceiver)
-    const receivers = all.length > 0 && (await isLeader()) ? all : []
+    const receivers = list<NotificationReceiver>(registry, NotificationReceiver)
     for (const [uid, sender] of senders)
       if (!receivers.some(({ metadata }) => metadata.uid === uid) && senders.delete(uid)) void sender.stop(0)
-    if (receivers.length === 0) return all.length === 0 ? DONE : { requeueAfterMs: POLL.maxMs }
+    if (receivers.length === 0) return DONE
+    if (!(await isLeader())) {
+      for (const sender of senders.values()) void sender.handOver(signal)
+      senders.clear()
+      return { requeueAfterMs: POLL.maxMs }
+    }
     const observation = observe(await diagnosis.fleet({ canRead: () => true, canSeeServers: true }), creationTimeOf)
     for (const receiver of receivers) {
       const sender = senders.get(receiver.metadata.uid) ?? new Sender(deps, receiver)

@@ -13,6 +13,7 @@ import type { Registry } from '../registry/registry.ts'
 import { enqueueDueMessages } from './enqueue.ts'
 import type { Observation } from './findings.ts'
 import { toPayload } from './formats.ts'
+import { deliverHandover, planHandover } from './handover.ts'
 import { createMessage, type Message } from './message.ts'
 import { Outbox } from './outbox.ts'
 import { shiftIncidents } from './plan.ts'
@@ -97,6 +98,14 @@ export class Sender {
     this.#abort.abort()
   }
 
+  /** Stops, because another server has taken over, and sends what that server cannot. Never rejects. */
+  async handOver(signal: AbortSignal): Promise<void> {
+    await this.stop(0)
+    const { registry, log } = this.#deps
+    const resolutions = planHandover(this.#state, loadState(registry, this.#receiver))
+    await deliverHandover(resolutions, { post: (messages, deadline) => this.#post(messages, deadline), log, signal })
+  }
+
   #configure(receiver: NotificationReceiver): void {
     const { registry } = this.#deps
     const state = this.#state
@@ -160,10 +169,10 @@ export class Sender {
     })
   }
 
-  #post(messages: readonly Message[]): Promise<Outcome> {
+  #post(messages: readonly Message[], signal = this.#abort.signal): Promise<Outcome> {
     const named = messages.map((message) => ({ ...message, fleet: this.#state.fleetName }))
     const webhook = { address: this.#urls.url, httpsAgent: this.#trust.httpsAgent }
-    return callWebhook(webhook, this.#abort.signal, toPayload(this.#receiver, named))
+    return callWebhook(webhook, signal, toPayload(this.#receiver, named))
   }
 
   /** While the store is down, delivery continues from memory. */

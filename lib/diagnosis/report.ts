@@ -203,6 +203,6 @@ export function concernsOnlyData({ cause }: Problem): boolean {
 }
 
 /** The rest of a report with this problem may be outdated. */
-export function isStoreOutage({ cause }: Problem): boolean {
+export function isStoreOutage({ cause }: { readonly cause: Pick<Cause, 'reason'> }): boolean {
   return cause.reason === 'StoreUnavailable' || cause.reason === 'QuorumLost'
 }

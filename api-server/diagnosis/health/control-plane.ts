@@ -9,7 +9,7 @@ import {
 import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease, Machine } from '../../../crds/index.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
-import { type Assessment, type Cause, CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
+import { type Assessment, type Cause, CONTROL_PLANE, isStoreOutage } from '../../../lib/diagnosis/report.ts'
 import { describeExpiry, needsReplacement } from '../../../lib/pki/expiry.ts'
 import type { CertificateStatus, ServerStatus } from '../../../lib/server-api/server-status.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
@@ -85,9 +85,8 @@ export function assessControlPlane(
       affected: result.failures.length,
       ...(warning && { otherCauses: [{ object, ...warning }] }),
     }
-    return [
-      { object, health: 'failed', verdict: 'is unhealthy', tone: 'bad', because, next: [result.next], ...failure },
-    ]
+    const verdict = isStoreOutage({ cause: first }) ? 'is unavailable to the reporting server' : 'is unhealthy'
+    return [{ object, health: 'failed', verdict, tone: 'bad', because, next: [result.next], ...failure }]
   })
 }
 
