@@ -21,7 +21,7 @@ export interface RecentChange {
 export interface Evidence {
   /** As the program wrote them: escape them for display. */
   readonly log: readonly string[]
-  /** The latest change that a user made to the cause's inputs, except incidental ones since the failure began. */
+  /** The latest change that a user made to the cause's inputs, except restarts and incidental later changes. */
   readonly change?: RecentChange | undefined
 }
 
@@ -30,7 +30,8 @@ type ReadText = (path: string) => Promise<string>
 const MAX_LINE_LENGTH = 300
 const MAX_INPUTS = 8
 const MAX_REVISIONS = 8
-const INCIDENTAL_FIELD = /^metadata\.|^spec\.replicas$|\.resources\.requests|\/restartedAt/
+const INCIDENTAL_FIELD = /^metadata\.|^spec\.replicas$|\.resources\.requests/
+const RESTART_FIELD = 'kubectl.kubernetes.io/restartedAt'
 /** A bad edit of a nightly job takes a day to fail. */
 const MAX_CHANGE_AGE_MS = 48 * 3_600_000
 /** systemd's own messages about a failing unit, which are skipped, can outnumber the unit's. */
@@ -83,12 +84,13 @@ async function readLastChange(
   const path = `${objectPath(object)}/${REVISIONS}?limit=${MAX_REVISIONS}`
   const { revisions, undoTo } = JSON.parse(await readText(path)) as History
   const byUsers = revisions.filter(({ automatic }) => !automatic)
-  const revision = byUsers.find(isSuspect)
+  const edits = byUsers.filter((each) => !isRestart(each))
+  const revision = edits.find(isSuspect)
   if (revision === undefined) return undefined
   const { action, user, time, summary } = revision
   const change = { object, action, user, time, summary }
   // Undoing a revert would deploy the rejected version again.
-  if (isRevert(revision, byUsers[byUsers.indexOf(revision) + 1])) return { ...change, canUndo: false }
+  if (isRevert(revision, edits[edits.indexOf(revision) + 1])) return { ...change, canUndo: false }
   if (revision === byUsers[0]) return { ...change, canUndo: undoTo !== undefined }
   const target = revisions.find((each) => each.revision === revision.revision - 1 && each.restorable)
   return target ? { ...change, canUndo: true, undoTo: target.revision } : { ...change, canUndo: false }
@@ -114,9 +116,15 @@ function isOpposite(change: FieldChange, earlier: FieldChange): boolean {
   return removed !== added && removed === textOf(earlier, '+') && added === textOf(earlier, '-')
 }
 
+/** A restart runs the same version with the same settings, so it has nothing to undo. */
+function isRestart({ changes }: Revision): boolean {
+  return changes.length > 0 && changes.every(({ field }) => field.endsWith(RESTART_FIELD))
+}
+
 /** The time alone does not clear an edit, because a condition keeps its time when only its reason changes. */
 function isIncidental({ time, changes }: Revision, failedMs: number): boolean {
-  return Date.parse(time) > failedMs && changes.length > 0 && changes.every(({ field }) => INCIDENTAL_FIELD.test(field))
+  const isIncidentalField = ({ field }: FieldChange) => INCIDENTAL_FIELD.test(field) || field.endsWith(RESTART_FIELD)
+  return Date.parse(time) > failedMs && changes.length > 0 && changes.every(isIncidentalField)
 }
 
 export function formatUndoCommand({ object, undoTo }: RecentChange): string {

@@ -30,6 +30,13 @@ test('an earlier label or a later edit of the content may be the cause', async (
   assert.is(await suggestUndo(1, ['spec.content', 'spec.content']), 'flotilla undo unit/web.service')
 })
 
+test('a restart is never blamed, and does not hide the edit before it', async () => {
+  const restart = 'spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt'
+  assert.is(await suggestUndo(15, [restart, restart]), undefined)
+  const fields = ['spec.content', 'spec.content', restart]
+  assert.is(await suggestUndo(15, fields), 'flotilla undo unit/web.service --to 1')
+})
+
 test('an annotation of an Ingress may always be the cause', async () => {
   const ingress = { ...UNIT, kind: 'Ingress', name: 'shop' }
   assert.is(await suggestUndo(1, ['spec.rules', 'metadata.annotations.auth'], ingress), 'flotilla undo ingress/shop')
