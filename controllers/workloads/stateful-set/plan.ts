@@ -1,5 +1,6 @@
 /** Decides which pods a StatefulSet creates and deletes next, and its status. Pure. */
 import type { Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
+import { isPrimary, PRIMARY_ANNOTATION } from '../../../crds/kubernetes/replicated-claims.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import { countCompleted, listExits, type ReplicaExit, recordExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
@@ -116,24 +117,38 @@ function repair({ set, update }: State, members: readonly Member[]): Steps {
   }
 }
 
-/** Returns the outdated pods to delete, from the highest ordinal down and within `maxUnavailable`. */
-function podsToUpdate({ set, members, update, isAvailable, isCutOff }: State): Readonly<Pod>[] {
+/**
+ * Returns the outdated pods to delete, from the highest ordinal down and within `maxUnavailable`. A declared primary
+ * waits until the others are updated and available, so that it hands over only once.
+ */
+function podsToUpdate(state: State): Readonly<Pod>[] {
+  const { set, members, update, isAvailable, isCutOff } = state
   const { type, rollingUpdate } = set.spec.updateStrategy ?? {}
   if (type === 'OnDelete') return []
   const stale: Readonly<Pod>[] = []
   let missing = 0
   const most = Math.max(1, scaleIntOrPercent(rollingUpdate?.maxUnavailable ?? 1, members.length, Math.floor))
   const cutOff = members.flatMap(({ pod }) => (pod && isAvailable(pod) && isCutOff(pod) ? [pod] : []))
-  for (const { ordinal, pod } of members.toReversed()) {
+  const descending = members.filter(({ ordinal }) => ordinal >= partitionStart(set)).toReversed()
+  const primaries = descending.filter((member) => isUpdatedLast(member, state))
+  for (const member of [...descending.filter((each) => !primaries.includes(each)), ...primaries]) {
+    const { pod } = member
+    if (primaries.includes(member) && stale.length + missing > 0) break
     // An isolated pod is no substitute for a reachable one, but its own update is judged as if it were reachable.
     const unreachable = pod && isCutOff(pod) ? 0 : cutOff.filter((each) => !stale.includes(each)).length
-    if (ordinal < partitionStart(set) || stale.length + missing >= most) break
+    if (stale.length + missing >= most) break
     const isOutdated = pod !== undefined && !pod.metadata.deletionTimestamp && revisionOf(pod) !== update
     if (isOutdated && isAvailable(pod) && stale.length + missing + unreachable >= most) break
     if (isOutdated) stale.push(pod)
     else if (!isAvailable(pod)) missing++
   }
   return stale
+}
+
+/** A primary that does not serve keeps its place in the order, where it counts against `maxUnavailable`. */
+function isUpdatedLast({ pod }: Member, { set, isAvailable, isCutOff }: State): boolean {
+  if (pod === undefined || set.metadata.annotations?.[PRIMARY_ANNOTATION] === undefined) return false
+  return isPrimary(set, pod) && isAvailable(pod) && !isCutOff(pod)
 }
 
 /** Pods with a lower ordinal keep the current revision. */

@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { plan } from '../../../../../controllers/workloads/stateful-set/plan.ts'
 import { claimOwners, newClaims, newPod } from '../../../../../controllers/workloads/stateful-set/pod.ts'
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../../crds/kubernetes/index.ts'
+import { PRIMARY_ANNOTATION } from '../../../../../crds/kubernetes/replicated-claims.ts'
 import { REVISION_HASH } from '../../../../../crds/kubernetes/well-known-keys.ts'
 
 const test = suite('StatefulSet plan')
@@ -15,6 +16,7 @@ interface Facts {
   readonly readyAgo?: number
   readonly phase?: string
   readonly isGoing?: boolean
+  readonly role?: string
 }
 
 const pod = (ordinal: number, facts: Facts = {}): Pod => {
@@ -25,7 +27,7 @@ const pod = (ordinal: number, facts: Facts = {}): Pod => {
     metadata: {
       name,
       uid: name,
-      labels: { [REVISION_HASH]: old ? 'db-old' : 'db-new' },
+      labels: { [REVISION_HASH]: old ? 'db-old' : 'db-new', role: facts.role ?? 'replica' },
       ...(isGoing && { deletionTimestamp: before(1) }),
     },
     spec: { containers: [] },
@@ -111,6 +113,7 @@ const rows: readonly Row[] = [
     expect: '-db-2 -db-1',
   },
   { title: 'updates the highest ordinal first', pods: pods(OLD, OLD, OLD), expect: '-db-2' },
+  { title: 'ignores an undeclared primary', pods: pods(OLD, OLD, { ...OLD, role: 'master' }), expect: '-db-2' },
   { title: 'updates the next lower ordinal afterwards', pods: pods(OLD, OLD, {}), expect: '-db-1' },
   { title: 'skips pods below the partition', spec: rolling({ partition: 2 }), pods: pods(OLD, OLD, {}), expect: '' },
   {
@@ -154,6 +157,25 @@ for (const { title, spec, pods: given, expect, requeueAfterMs } of rows)
     const gone = [...next.remove, ...next.surplus].map(({ metadata }) => `-${metadata.name}`)
     assert.is([...created, ...gone].join(' '), expect)
     assert.is(next.requeueAfterMs, requeueAfterMs)
+  })
+
+const PRIMARY = { old: true, role: 'master' }
+
+for (const [title, spec, given, expect] of [
+  ['is skipped at first', {}, pods(OLD, OLD, PRIMARY), 'db-1'],
+  ['waits for the lowest ordinal', {}, pods(OLD, {}, PRIMARY), 'db-0'],
+  ['is updated last', {}, pods({}, {}, PRIMARY), 'db-2'],
+  ['waits for an unready standby', parallel, pods(NOT_READY, {}, PRIMARY), ''],
+  ['is not updated with the standbys', rolling({ maxUnavailable: 3 }), pods(OLD, OLD, PRIMARY), 'db-1 db-0'],
+  ['does not wait for pods below the partition', rolling({ partition: 1 }), pods(OLD, {}, PRIMARY), 'db-2'],
+  ['stays below the partition', rolling({ partition: 1 }), pods(PRIMARY, {}, {}), ''],
+  ['counts as unavailable while it stops', parallel, pods(OLD, OLD, { ...PRIMARY, isGoing: true }), ''],
+] as const)
+  test(`a declared primary ${title}`, () => {
+    const set = setOf(spec)
+    set.metadata.annotations = { [PRIMARY_ANNOTATION]: 'role=master' }
+    const { remove } = plan({ set, pods: given, update: 'db-new', nowMs: NOW_MS })
+    assert.is(remove.map(({ metadata }) => metadata.name).join(' '), expect)
   })
 
 test('the status reports rollout progress', () => {
