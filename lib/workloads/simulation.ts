@@ -18,7 +18,7 @@ const HEADINGS = {
   noEndpoint: 'Would have no endpoint',
   interrupted: 'Would be interrupted',
   degraded: 'Would be degraded',
-  budget: 'Budgets that would block evictions',
+  budget: 'Budgets that would afterward allow no further eviction',
   onlyCopy: 'Data with no other copy',
   backedUp: 'Data with a backup',
   replicated: 'Data with a replica',

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type EtcdMember, simulate } from '../../../../api-server/dry-run/scenarios.ts'
-import type { Impact, SimulationQuery } from '../../../../lib/workloads/simulation.ts'
+import { describeImpact, type Impact, type SimulationQuery } from '../../../../lib/workloads/simulation.ts'
 import {
   apartFrom,
   budget,
@@ -361,6 +361,15 @@ test('a claim counts as replicated only if that is declared and a member is left
   assert.is(await effectOf(DRAIN_M1, declared), 'replicated')
   assert.is(await effectOf(LOSE_M1, members('m1', 'm2')), 'onlyCopy')
   assert.is(await effectOf({ scenario: 'failure', machines: ['m1', 'm2'] }, declared), 'onlyCopy')
+})
+
+test('a budget that the drain uses up is not said to block it', async () => {
+  const [impact] = await run(DRAIN_M1, [THREE, claimed, budget('web', { maxUnavailable: 1 })])
+  const sections = describeImpact(impact as Impact).map(([heading]) => heading)
+  assert.equal(
+    sections.filter((heading) => /budget|block/i.test(heading)),
+    ['Budgets that would afterward allow no further eviction'],
+  )
 })
 
 test.run()
