@@ -201,7 +201,7 @@ export class SimulatedFleet {
   }
 
   /** Whether a drain would keep the pod running until its replacement is available. */
-  startsFirst(workload: Workload): boolean {
+  startsFirst(workload: Workload, rule = startsFirst): boolean {
     const [pod] = this.current([workload]).pods
     const request = this.cache.cluster.getRequest(workload.name)
     if (pod === undefined || request === undefined) return false
@@ -212,7 +212,7 @@ export class SimulatedFleet {
       replicas: this.current(this.#podReplicas(pod)).pods,
     }
     // The pod still occupies its machine, which may keep its replacement out of the whole zone.
-    return startsFirst(pod, context) && selectBestHost(request, this.cache.cluster) !== undefined
+    return rule(pod, context) && selectBestHost(request, this.cache.cluster) !== undefined
   }
 
   /** The limit that forbids evicting one pod or a group of units, as the eviction API or a drain would report it. */

@@ -1,4 +1,5 @@
 /** Plays the loss or the drain of machines through the plans of the controllers that would respond to it. */
+import { canStartFirst, suggestStartFirst } from '../../controllers/drain/start-first.ts'
 import { createEvictionLimiter } from '../../controllers/machine-lifecycle/eviction-limiter.ts'
 import { plan as planUnits } from '../../controllers/machine-lifecycle/plan.ts'
 import { planPods, UNREACHABLE } from '../../controllers/machine-lifecycle/pods.ts'
@@ -101,7 +102,8 @@ export class Outage {
     for (const each of startingFirst) this.startedFirst.add(each)
     for (const each of group.filter(({ machine }) => machine === from)) {
       this.blocked.add(each)
-      this.reasons.set(each, blocker ?? 'its replacement would run on the same machine')
+      const reason = blocker && this.#fleet.startsFirst(each, canStartFirst) ? suggestStartFirst(blocker) : blocker
+      this.reasons.set(each, reason ?? 'its replacement would run on the same machine')
     }
   }
 

@@ -14,7 +14,7 @@ import { systemClock } from '../../lib/time/clock.ts'
 import { clearDisruptionTarget, findDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
 import { isActive, isReady } from '../../lib/workloads/pod-state.ts'
 import { isPodCutOff } from '../../lib/workloads/reachability.ts'
-import { isDisplaced } from '../../lib/workloads/replacement.ts'
+import { isDisplaced, isEvictionPending } from '../../lib/workloads/replacement.ts'
 import { withWatches } from '../workloads/shared/controller.ts'
 import { watch } from '../workloads/shared/dependents.ts'
 
@@ -51,9 +51,9 @@ export function createStaleTargetCleaner(options: StaleTargetOptions): Runnable 
   return withWatches(controller, [markedPods], () => pods.list().filter(awaitsDeletion).map(keyOf))
 }
 
-/** The agent terminates a pod without deleting it, so its condition is never stale. */
+/** The agent terminates a pod without deleting it, and the drain controller completes a pending eviction. */
 function awaitsDeletion(pod: Readonly<Pod> | undefined): pod is Readonly<Pod> {
-  if (pod === undefined || !isActive(pod)) return false
+  if (pod === undefined || !isActive(pod) || isEvictionPending(pod)) return false
   if (isDisplaced(pod) && !isReady(pod)) return false
   const condition = findDisruptionTarget(pod.status)
   return condition !== undefined && condition.reason !== 'TerminationByKubelet'

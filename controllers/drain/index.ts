@@ -1,6 +1,7 @@
 /**
  * The drain controller moves units and evicts pods from draining machines (cordoned, with the taint
- * flotilla.dev/drain), and moves individually evicted units. It owns the annotations flotilla.dev/evict-from and
+ * flotilla.dev/drain), moves individually evicted units, and starts the replacements of single replicas.
+ * It owns the annotations flotilla.dev/evict-from and
  * moved-from and the Machine condition Drained, clears spec.machineName for the scheduler to set again, and records
  * disruptions in the PodDisruptionBudgets of namespace default. Concurrent instances are safe, because every write is
  * conditional on the version that it was decided on.
@@ -32,7 +33,7 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { type BudgetContext, budgetSelects } from '../../lib/workloads/disruption.ts'
 import { podName } from '../../lib/workloads/draining-pods.ts'
-import { awaitsReplacement, REPLACE_ANNOTATION } from '../../lib/workloads/replacement.ts'
+import { REPLACE_ANNOTATION } from '../../lib/workloads/replacement.ts'
 import { isUnitAvailable, machinesOfUnit } from '../../lib/workloads/unit-state.ts'
 import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
 import { findDrainDnsWait } from '../dns-names/departure.ts'
@@ -40,7 +41,14 @@ import type { Scheduler } from '../scheduler/index.ts'
 import { fitsElsewhere, listDestinations } from '../scheduler/simulate.ts'
 import type { Indexed } from './budget-lookups.ts'
 import { workloadKey } from './last-replica.ts'
-import { createDrainObserver, type DrainObserver, type DrainSources, isMarked, needsDrainReconcile } from './observe.ts'
+import {
+  createDrainObserver,
+  type DrainObserver,
+  type DrainSources,
+  isMarked,
+  isPodMarked,
+  needsDrainReconcile,
+} from './observe.ts'
 import { type Action, isEvicted, listStopFirstPods, type Observed, plan } from './plan.ts'
 import { createDrainPulls } from './pull-ahead.ts'
 
@@ -67,11 +75,14 @@ export function createDrain(options: DrainOptions): Runnable {
   const ownersIn = (namespace: string): BudgetContext['find'] => createOwnerLookup(namespace, options)
   const observer = createDrainObserver({ machines, units, pods, budgets, claims, ownersIn })
   const refused = new Map<string, string>()
+  const destinationsOf = (pod: Readonly<Pod>) =>
+    options.withCluster((cluster) => listDestinations(podName(pod), cluster))
+  const hasDestination = (pod: Readonly<Pod>): boolean => destinationsOf(pod).length > 0
   const pulls = createDrainPulls({
     client,
     clock,
     log,
-    listDestinations: (pod) => options.withCluster((cluster) => listDestinations(podName(pod), cluster)),
+    listDestinations: destinationsOf,
     findMachine: (name) => machines.get(name),
     onFinished: (): void => controller.enqueue(ROUND),
   })
@@ -95,7 +106,7 @@ export function createDrain(options: DrainOptions): Runnable {
     const now = clock.now()
     const findDnsWait = (machine: Readonly<Machine>): string | undefined =>
       findDrainDnsWait(machine, { names: dnsNames.list(), machines: machines.list(), now })?.message
-    const actions = plan({ ...observed, fitsOnOtherMachine, findDnsWait, refused, awaitedImages, now })
+    const actions = plan({ ...observed, fitsOnOtherMachine, hasDestination, findDnsWait, refused, awaitedImages, now })
     restUntilMs = clock.monotonicMs() + Math.max(PAUSE_MS, PAUSE_FACTOR * (clock.monotonicMs() - begunMs))
     const carryOut = async (action: Action): Promise<boolean> => {
       const isDone = await apply({ ...options, clock, observer, refused }, action, context.signal)
@@ -115,7 +126,7 @@ export function createDrain(options: DrainOptions): Runnable {
       awaitedImages.size > 0 ||
       actions.some((action) => action.do === 'evict') ||
       observed.machines.some(findPodFault) ||
-      observed.pods?.some(awaitsReplacement) ||
+      observed.pods?.some(isPodMarked) ||
       observed.machines.some(isUnfinished)
     return mustPoll ? { requeueAfterMs: EVICT_AGAIN_MS } : DONE
   }
@@ -134,9 +145,7 @@ export function createDrain(options: DrainOptions): Runnable {
     filterSubscription(
       pods,
       (pod) =>
-        awaitsReplacement(pod) ||
-        interest.machines.has(pod.spec.nodeName ?? '') ||
-        interest.workloads.has(workloadKey(pod)),
+        isPodMarked(pod) || interest.machines.has(pod.spec.nodeName ?? '') || interest.workloads.has(workloadKey(pod)),
     ),
     // A change to any member of a budget changes its status.
     filterSubscription(budgets, (budget) =>

@@ -5,13 +5,14 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { keyOf, versionOf } from '../../lib/client/informer.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { hasAnnouncedReboot } from '../../lib/workloads/machine-state.ts'
 import { machineOfPod } from '../../lib/workloads/pod-state.ts'
-import { awaitsReplacement } from '../../lib/workloads/replacement.ts'
+import { awaitsReplacement, isEvictionPending } from '../../lib/workloads/replacement.ts'
 import { machinesOfUnit } from '../../lib/workloads/unit-state.ts'
 import { createBudgetLookups, type Indexed, indexBudgets, type LookupSources } from './budget-lookups.ts'
 import { workloadKey } from './last-replica.ts'
 import { isEvicted, type Observed } from './plan.ts'
-import { describeReplacement, type StartFirstContext, startsFirst } from './start-first.ts'
+import { canStartFirst, describeReplacement, type StartFirstContext, startsFirst } from './start-first.ts'
 
 export interface DrainSources extends Omit<LookupSources, 'findBudgets'>, Pick<StartFirstContext, 'claims'> {
   /** Must still be empty. */
@@ -20,7 +21,7 @@ export interface DrainSources extends Omit<LookupSources, 'findBudgets'>, Pick<S
 }
 
 export interface DrainObserver {
-  observe(): Pick<Observed, 'machines' | 'units' | 'pods' | 'lookups' | 'findReplacementWait'>
+  observe(): Pick<Observed, 'machines' | 'units' | 'pods' | 'lookups' | 'findReplacementWait' | 'canStartFirst'>
   /**
    * Records the response to a write, which stands in for the informer's unit until its watch event arrives. Otherwise
    * the next reconcile would undercount the moving units and evict too many.
@@ -31,7 +32,12 @@ export interface DrainObserver {
 }
 
 export function needsDrainReconcile(machine: Readonly<Machine>): boolean {
-  return drainTaint(machine) !== undefined || findCondition(machine.status?.conditions, DRAINED) !== undefined
+  const hasCondition = findCondition(machine.status?.conditions, DRAINED) !== undefined
+  return drainTaint(machine) !== undefined || hasCondition || hasAnnouncedReboot(machine)
+}
+
+export function isPodMarked(pod: Readonly<Pod>): boolean {
+  return awaitsReplacement(pod) || isEvictionPending(pod)
 }
 
 export function isMarked({ metadata: { annotations } }: Readonly<Unit>): boolean {
@@ -41,7 +47,7 @@ export function isMarked({ metadata: { annotations } }: Readonly<Unit>): boolean
 const CONCERNED = 'concerned'
 const concernedMachines = (machine: Readonly<Machine>) => (needsDrainReconcile(machine) ? CONCERNED : undefined)
 const markedUnits = (unit: Readonly<Unit>) => (isMarked(unit) ? CONCERNED : undefined)
-const markedPods = (pod: Readonly<Pod>) => (awaitsReplacement(pod) ? CONCERNED : undefined)
+const markedPods = (pod: Readonly<Pod>) => (isPodMarked(pod) ? CONCERNED : undefined)
 
 export function createDrainObserver(sources: DrainSources): DrainObserver {
   const { machines, units, pods, claims, ownersIn } = sources
@@ -51,10 +57,15 @@ export function createDrainObserver(sources: DrainSources): DrainObserver {
   const isLeaving = (pod: Readonly<Pod>): boolean => evictedUids.has(keyOf(pod))
   const findBudgets = indexBudgets(sources.budgets)
   const lookups = createBudgetLookups({ ...sources, findBudgets }, { unit: newest, isLeaving })
+  const contextOf = (pod: Readonly<Pod>): StartFirstContext => ({
+    find: ownersIn(pod.metadata.namespace ?? ''),
+    claims,
+    budgets: findBudgets(pod),
+    replicas: pods.inGroup(workloadKey, workloadKey(pod) ?? ''),
+  })
   const findReplacementWait = (pod: Readonly<Pod>): string | undefined => {
-    const replicas = pods.inGroup(workloadKey, workloadKey(pod) ?? '')
-    const context = { find: ownersIn(pod.metadata.namespace ?? ''), claims, budgets: findBudgets(pod), replicas }
-    return !isLeaving(pod) && startsFirst(pod, context) ? describeReplacement(pod, replicas) : undefined
+    const context = contextOf(pod)
+    return !isLeaving(pod) && startsFirst(pod, context) ? describeReplacement(pod, context.replicas) : undefined
   }
   return {
     recordEviction: (pod) => void evictedUids.set(keyOf(pod), pod.metadata.uid),
@@ -79,6 +90,7 @@ export function createDrainObserver(sources: DrainSources): DrainObserver {
         pods: [...names].flatMap((name) => pods.inGroup(machineOfPod, name)),
         lookups,
         findReplacementWait,
+        canStartFirst: (pod) => !isLeaving(pod) && canStartFirst(pod, contextOf(pod)),
       }
     },
   }

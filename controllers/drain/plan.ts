@@ -23,15 +23,17 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { findCondition, type NewCondition } from '../../lib/controller/conditions.ts'
 import { classifyPods, type DrainPods, podName } from '../../lib/workloads/draining-pods.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { isActive, isPodAvailable } from '../../lib/workloads/pod-state.ts'
+import { isPodAvailable } from '../../lib/workloads/pod-state.ts'
 import { awaitsReplacement } from '../../lib/workloads/replacement.ts'
 import { isMoveFinished, isMovingFrom } from '../../lib/workloads/unit-state.ts'
 import { type Budget, type BudgetLookups, createBudget } from './budget.ts'
 import { type BlockedUnits, buildDrainedCondition, type Drain } from './condition.ts'
 import { createLastReplicaGuard, type LastReplicaGuard } from './last-replica.ts'
+import { planReplacements } from './replacements.ts'
+import { suggestStartFirst } from './start-first.ts'
 
 export interface Observed {
-  /** At least those with a drain taint, a Drained condition or an evicted unit. */
+  /** At least those with a drain taint, a Drained condition, an announced reboot, an evicted unit or a marked pod. */
   readonly machines: readonly Readonly<Machine>[]
   /** At least those on these machines, and those with an annotation of this controller. */
   readonly units: readonly Readonly<Unit>[]
@@ -43,6 +45,10 @@ export interface Observed {
   readonly lookups: BudgetLookups
   /** Why the pod waits for its replacement. Undefined if it stops first. */
   readonly findReplacementWait: (pod: Readonly<Pod>) => string | undefined
+  /** Whether the pod would start first if its budget allowed a disruption. */
+  readonly canStartFirst: (pod: Readonly<Pod>) => boolean
+  /** Whether another machine would accept the pod. */
+  readonly hasDestination: (pod: Readonly<Pod>) => boolean
   /** Why clients may still resolve a name to the machine. */
   readonly findDnsWait?: (machine: Readonly<Machine>) => string | undefined
   /** Whether the units fit together on another machine. */
@@ -108,7 +114,7 @@ export function plan(observed: Observed): Action[] {
     ...leaves.flatMap(({ reason, podsToReplace }) =>
       podsToReplace.map((pod): Action => ({ do: 'replace', pod, reason })),
     ),
-    ...listCanceledReplacements(observed).map((pod): Action => ({ do: 'keep', pod, reason: UNCORDONED })),
+    ...planReplacements(observed),
     ...observed.units.flatMap(planAnnotationCleanup),
     ...observed.machines.filter(isUncordoned).map((machine): Action => ({ do: 'end', machine, reason: UNCORDONED })),
     ...observed.machines.flatMap((machine) => {
@@ -127,12 +133,6 @@ export function listStopFirstPods(
     .filter((machine) => isDraining(machine) && isMachineReady(machine) && findPodFault(machine) === undefined)
     .flatMap(({ metadata }) => classifyPods(metadata.name, pods).toEvict)
     .filter((pod) => isServiceObject(pod) && isPodAvailable(pod) && findReplacementWait(pod) === undefined)
-}
-
-/** A replacement that never becomes ready would otherwise outlive the drain. */
-function listCanceledReplacements({ machines, pods = [] }: Observed): Readonly<Pod>[] {
-  const undrained = new Set(machines.filter((machine) => !isDraining(machine)).map(({ metadata }) => metadata.name))
-  return pods.filter((pod) => awaitsReplacement(pod) && isActive(pod) && undrained.has(pod.spec.nodeName ?? ''))
 }
 
 function machinesToLeave({ machines, units }: Observed): string[] {
@@ -169,9 +169,10 @@ interface EvictionRound {
 function planMachineDrain(
   name: string,
   machine: Readonly<Machine> | undefined,
-  { units, pods: allPods = [], refused, awaitedImages = new Map(), findReplacementWait, now }: Observed,
+  observed: Observed,
   limits: Limits,
 ): EvictionRound {
+  const { units, pods: allPods = [], awaitedImages = new Map(), findReplacementWait, now } = observed
   const isFullDrain = machine !== undefined && isDraining(machine)
   const parties = findDrainGroups(name, units)
   const leaving = parties
@@ -200,6 +201,7 @@ function planMachineDrain(
     waitReasons.set(podName(pod), wait)
     replacedFirst.push(pod)
   }
+  const refusals = explainRefusals(pods.toEvict, observed)
   const staying = parties.filter(({ blockedReason }) => blockedReason !== undefined)
   return {
     name,
@@ -209,7 +211,7 @@ function planMachineDrain(
     evictablePods: pods.toEvict.filter((pod) => !waitReasons.has(podName(pod))),
     podsToReplace: replacedFirst.filter((pod) => !awaitsReplacement(pod)),
     drain: {
-      pods: isFullDrain ? classifyPods(name, allPods, new Map([...(refused ?? []), ...waitReasons])) : NO_PODS,
+      pods: isFullDrain ? classifyPods(name, allPods, new Map([...refusals, ...waitReasons])) : NO_PODS,
       name,
       units,
       isFullDrain,
@@ -220,6 +222,18 @@ function planMachineDrain(
       inProgress: [...movingAway, ...movedGroups.flat()],
     },
   }
+}
+
+/** Why the eviction of each pod was refused, by `podName`. */
+function explainRefusals(pods: readonly Readonly<Pod>[], observed: Observed): Map<string, string> {
+  const { refused, canStartFirst, hasDestination } = observed
+  const reasons = new Map<string, string>()
+  for (const pod of pods) {
+    const refusal = refused?.get(podName(pod))
+    if (refusal === undefined) continue
+    reasons.set(podName(pod), canStartFirst(pod) && hasDestination(pod) ? suggestStartFirst(refusal) : refusal)
+  }
+  return reasons
 }
 
 /** Reserves the pods that may be evicted, and returns why each of the others must wait, by `podName`. */

@@ -3,7 +3,7 @@ import { controllerOf } from '../../crds/kind/owners.ts'
 import { Deployment, type Pod, type PodDisruptionBudget, ReplicaSet } from '../../crds/kubernetes/index.ts'
 import type { BudgetContext } from '../../lib/workloads/disruption.ts'
 import { isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
-import { awaitsReplacement, isCountedAsActive } from '../../lib/workloads/replacement.ts'
+import { awaitsReplacement, isCountedAsActive, isEvictionPending } from '../../lib/workloads/replacement.ts'
 import { mayRunTwice, type OverlapSources } from '../machine-lifecycle/overlap.ts'
 import { limitsOf } from '../workloads/deployment/sizes.ts'
 import { type PodSet, REPLICA_FAILURE } from '../workloads/replica-set/plan.ts'
@@ -19,7 +19,13 @@ export interface StartFirstContext extends Pick<BudgetContext, 'find'>, Pick<Ove
  * Whether the pod is not evicted, but deleted by its ReplicaSet when a replacement is available. False once it is known
  * that no replacement can run beside it, so that the drain does not wait in vain.
  */
-export function startsFirst(pod: Readonly<Pod>, { find, claims, budgets, replicas }: StartFirstContext): boolean {
+export function startsFirst(pod: Readonly<Pod>, context: StartFirstContext): boolean {
+  const isAllowed = awaitsReplacement(pod) || isEvictionPending(pod) || context.budgets.every(allowsDisruption)
+  return isAllowed && canStartFirst(pod, context)
+}
+
+/** As `startsFirst`, for a pod that will stop whether or not its budget allows a disruption. */
+export function canStartFirst(pod: Readonly<Pod>, { find, claims, budgets, replicas }: StartFirstContext): boolean {
   const owner = controllerOf(pod.metadata)
   if (owner?.kind !== ReplicaSet.kind || !isPodAvailable(pod)) return false
   const set = find(ReplicaSet, owner.name) as ReplicaSet | undefined
@@ -31,7 +37,6 @@ export function startsFirst(pod: Readonly<Pod>, { find, claims, budgets, replica
   if (desired !== 1 || unavailable > 0) return false
   if (!mayRunTwice(pod, { claims, deployments: { get: () => deployment } })) return false
   if (budgets.some(acceptsOutage)) return false
-  if (!awaitsReplacement(pod) && !budgets.every(allowsDisruption)) return false
   return canPlaceReplacement(set, replicas)
 }
 
@@ -53,6 +58,11 @@ export function canPlaceReplacement(set: Readonly<PodSet>, replicas: readonly Re
 /** Its pods bypass the scheduler, so a replacement would return to the same machine. */
 export function isPinned({ spec }: Readonly<PodSet>): boolean {
   return Boolean(spec.template?.spec?.nodeName)
+}
+
+/** Adds the next step to the refusal of a budget whose pod would otherwise start first. */
+export function suggestStartFirst(refusal: string): string {
+  return `${refusal}; to start its replacement first, give the budget "maxUnavailable: 1" instead, or delete it`
 }
 
 /** Why the drain waits for a pod that starts first. */

@@ -17,7 +17,7 @@ import { mayFailOver } from '../../lib/workloads/compose-failover.ts'
 import { withDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
 import { controllerKind } from '../../lib/workloads/owner-references.ts'
 import { isActive, isOnLostMachine, isReady, isTerminal } from '../../lib/workloads/pod-state.ts'
-import { isAbandoned } from '../../lib/workloads/replacement.ts'
+import { isAbandoned, isEvictionPending } from '../../lib/workloads/replacement.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { type Tolerations, toleratedSeconds } from '../scheduler/rules/taints.ts'
 import { isMarkedUnknown, type LeaseVerdict, READY } from './plan.ts'
@@ -132,7 +132,8 @@ export function applyToPod(
       return
     }
     const eviction = { reason: 'DeletionByTaintManager', message } as const
-    if (action.do === 'displace') {
+    // A displaced pod may stay in the end, but an accepted eviction must delete it.
+    if (action.do === 'displace' && !isEvictionPending(pod)) {
       const observed: PodStatus = isAgentReporting ? { conditions } : { conditions, phase: 'Unknown' }
       const status = withDisruptionTarget(observed, eviction, now)
       const body = { metadata: { resourceVersion }, status }

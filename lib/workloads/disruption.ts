@@ -12,6 +12,7 @@ import { isParent } from '../../crds/unit/unit-set.ts'
 import { formatTime } from '../time/format.ts'
 import { isPodAvailable, isTerminal } from './pod-state.ts'
 import { type FindMachine, isPodCutOff, isUnitCutOff } from './reachability.ts'
+import { isEvictionPending } from './replacement.ts'
 import { isUnitAvailable } from './unit-state.ts'
 
 /** The objects that a budget is evaluated against. */
@@ -39,6 +40,7 @@ const SEEN_WITHIN_MS = 120_000
 
 /** Whether the pod can be evicted without checking a budget. */
 export function canIgnoreBudget(pod: ApiObject): boolean {
+  if (isEvictionPending(pod as Pod)) return true
   const phase = recordAt(pod, 'status')?.phase
   return pod.metadata.deletionTimestamp !== undefined || ['Succeeded', 'Failed', 'Pending'].includes(String(phase))
 }

@@ -1,11 +1,17 @@
 /** A machine's readiness. */
 
+import type { Machine } from '../../crds/machine/machine.ts'
 import { DOCKER_DISK, findDiskFailure, type MachineConditions } from '../../crds/machine/machine-faults.ts'
 import { findCondition } from '../controller/conditions.ts'
 
 /** Whether the machine exists, renews its lease and can run workloads. */
 export function isMachineReady(machine: MachineConditions | undefined): boolean {
   return findCondition(machine?.status?.conditions, 'Ready')?.status === 'True'
+}
+
+/** Whether the agent has reported that its machine is about to reboot, and has not reported the next boot yet. */
+export function hasAnnouncedReboot({ status }: Readonly<Machine>): boolean {
+  return status?.update?.phase === 'Rebooting'
 }
 
 /** Whether the machine is ready, and can read the data that it stores. */

@@ -1,4 +1,4 @@
-/** Lets the replacement of a pod start before the pod stops: in a drain, and after the loss of its machine. */
+/** Lets the replacement of a pod start before the pod stops: in planned work, and after the loss of its machine. */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { findDisruptionTarget } from './disruption-target.ts'
 import { controllerKind } from './owner-references.ts'
@@ -9,6 +9,22 @@ export const REPLACE_ANNOTATION = 'flotilla.dev/replace'
 
 export function awaitsReplacement({ metadata }: Readonly<Pod>): boolean {
   return metadata.annotations?.[REPLACE_ANNOTATION] === 'true'
+}
+
+/**
+ * How long an accepted eviction or a reboot on the host waits for a replacement. It must be shorter than the two minutes
+ * for which a budget remembers an eviction.
+ */
+export const REPLACEMENT_WAIT_MS = 60_000
+
+/** The Eviction API has accepted the replica's eviction, and has left its deletion to the controllers. */
+export function isEvictionPending(pod: Readonly<Pod>): boolean {
+  return findDisruptionTarget(pod.status)?.reason === 'EvictionByEvictionAPI' && isActive(pod) && isReplica(pod)
+}
+
+export function isEvictionOverdue(pod: Readonly<Pod>, now: Date): boolean {
+  const acceptedMs = Date.parse(findDisruptionTarget(pod.status)?.lastTransitionTime ?? '')
+  return isEvictionPending(pod) && now.getTime() - acceptedMs >= REPLACEMENT_WAIT_MS
 }
 
 /** Time for every proxy to learn of a new endpoint, and for a program without a probe to open its port. */

@@ -1,7 +1,8 @@
 /**
  * Takes traffic off the machine at a reboot that no controller has prepared, such as one by locksmith or `systemctl
  * reboot`. Those clients cannot be made to wait, so the shutdown does: stopping `DEPARTURE_UNIT` connects to the agent's
- * socket, and the agent closes the connection when the machine has left its Services and the DNS caches.
+ * socket, and the agent closes the connection when the machine has left its Services and the DNS caches, and its
+ * single replicas have been replaced.
  */
 import { once } from 'node:events'
 import { chmod, rm } from 'node:fs/promises'
@@ -17,6 +18,7 @@ import { withDeadline } from '../../lib/time/deadline.ts'
 import { PROXY_SERVICE } from '../ingress/state.ts'
 import { AGENT_UNIT, DEPARTURE_UNIT, ensureShutdownUnit, ORDER_UNIT, SYSTEMCTL_MS } from '../shutdown-units.ts'
 import { LEAVE_SERVICES_MS } from './reboot.ts'
+import { awaitReplacements } from './replacements.ts'
 
 export interface DepartureOptions {
   readonly client: Pick<ApiClient, 'list'>
@@ -109,9 +111,19 @@ export async function awaitCancellation(
 export async function depart({ client, machine, announce, log }: DepartureOptions, signal: AbortSignal): Promise<void> {
   if (!announce()) return
   log.info('the machine is rebooting: waiting for its traffic to leave')
-  const deadlineMs = systemClock.monotonicMs() + WITHDRAWAL_MS
+  const announcedMs = systemClock.monotonicMs()
   await sleep(systemClock, LEAVE_SERVICES_MS, signal)
-  const address = publicAddressOf(machine() ?? { metadata: { name: '' } }) ?? ''
+  const own = machine()
+  await awaitDnsExpiry(client, (own && publicAddressOf(own)) ?? '', announcedMs + WITHDRAWAL_MS, signal)
+  if (own !== undefined) await awaitReplacements(client, own.metadata.name, announcedMs, signal)
+}
+
+async function awaitDnsExpiry(
+  client: DepartureOptions['client'],
+  address: string,
+  deadlineMs: number,
+  signal: AbortSignal,
+): Promise<void> {
   for (;;) {
     const { items } = await withDeadline(signal, REQUEST_MS, (limited) => client.list(DNSName, { signal: limited }))
     const names = items.filter(({ metadata, spec }) => !metadata.deletionTimestamp && !spec.dryRun)

@@ -1,4 +1,4 @@
-// deadline: 180 s
+// deadline: 240 s
 /**
  * Real machines with Docker: pods reach the API and Services with only the default pod configuration, and keep working
  * when agents, servers and machines fail.
@@ -210,6 +210,16 @@ const ask = () => require('node:http').get('http://${SINGLE_IP}/0', { agent: fal
 ask()`
 const wait = <T>(what: string, check: () => Promise<T>) => until(check, { what, timeoutMs: 30_000 })
 
+/** Fails if a request from a pod on m1 to the single replica fails during `work`. */
+async function underRequests(client: string, work: () => Promise<unknown>): Promise<void> {
+  await faults.inside('m1', `rm -f ${SIGNALS}/started ${SIGNALS}/stop`)
+  await run(client, withHostDirectory(onFirst([node, '-e', STEADY_CLIENT]), SIGNALS))
+  await wait('the client', () => faults.inside('m1', `ls ${SIGNALS}/started`))
+  await work()
+  await faults.inside('m1', `touch ${SIGNALS}/stop`)
+  assert.is(await exitCodeOf(client), 0)
+}
+
 test("a drain moves a Deployment's only replica without a failed request", async () => {
   const { admin } = fleet.product
   const labels = { app: 'single' }
@@ -223,20 +233,25 @@ test("a drain moves a Deployment's only replica without a failed request", async
   await admin.create(Service, { metadata, spec: serviceSpec }, IN_DEFAULT)
   await wait('the first response', () => faults.inside('m1', `curl -sf -m 2 http://${SINGLE_IP}/0`))
   await fleet.kubectl('uncordon', 'm1')
-  await run('steady', withHostDirectory(onFirst([node, '-e', STEADY_CLIENT]), SIGNALS))
-  await wait('the client', () => faults.inside('m1', `ls ${SIGNALS}/started`))
-
-  const { code, stdout, stderr } = await flotilla(['drain', 'm2', '--timeout', '40s'], fleet.product)
-  assert.is(code, 0, stdout + stderr)
-  await faults.inside('m1', `touch ${SIGNALS}/stop`)
-  assert.is(await exitCodeOf('steady'), 0)
+  await underRequests('steady', async () => {
+    const { code, stdout, stderr } = await flotilla(['drain', 'm2', '--timeout', '40s'], fleet.product)
+    assert.is(code, 0, stdout + stderr)
+  })
   await fleet.kubectl('uncordon', 'm2')
 })
 
-test('a reboot on the host withdraws the machine, lets requests finish, and keeps the API for preStop hooks', async () => {
+test('kubectl drain moves it back without a failed request', async () => {
+  await underRequests('evicting', () => fleet.kubectl('drain', 'm1', '--pod-selector=app=single', '--timeout=40s'))
+  await fleet.kubectl('uncordon', 'm1')
+})
+
+test('a reboot on the host moves that replica, lets requests finish, and keeps the API for preStop hooks', async () => {
   const { admin } = fleet.product
-  const defaultBackend = { service: { name: 'single', port: { number: 80 } } }
-  await admin.create(Ingress, { metadata: { name: 'single' }, spec: { defaultBackend } }, IN_DEFAULT)
+  const [metadata, labels] = [{ name: 'slow' }, { app: 'slow' }]
+  await run('slow', onFirst([node, '-e', DELAYING_SERVER]), { labels })
+  await admin.create(Service, { metadata, spec: { selector: labels, ports: [{ port: 80 }] } }, IN_DEFAULT)
+  const defaultBackend = { service: { name: 'slow', port: { number: 80 } } }
+  await admin.create(Ingress, { metadata, spec: { defaultBackend } }, IN_DEFAULT)
   const pod = withHostDirectory(buildHostMountedPod([node, '-e', DELAYING_SERVER], 'm2'), SIGNALS)
   const hook = [
     '/usr/bin/bash',
@@ -255,11 +270,25 @@ test('a reboot on the host withdraws the machine, lets requests finish, and keep
   const address = (await admin.get(Machine, 'm2')).status?.addresses?.[0]?.address
   await wait('the proxy', () => faults.inside('m1', `curl -sf -m 2 http://${address}/0`))
 
-  // It outlasts the wait for the Services.
-  const slowRequest = faults.inside('m1', `curl -sS -m 30 http://${address}/8000`)
+  const runsOn = async (machine: string): Promise<boolean> => {
+    const { items } = await admin.list(Pod, { ...IN_DEFAULT, labelSelector: 'app=single' })
+    return items.some(({ spec, status }) => spec.nodeName === machine && status?.phase === 'Running')
+  }
+  assert.equal([await runsOn('m1'), await runsOn('m2')], [false, true])
+  // It outlasts the wait for the replacement.
+  const requestSlowly = async (): Promise<string> => {
+    await wait('the replacement', () => runsOn('m1'))
+    return faults.inside('m1', `curl -sS -m 30 http://${address}/8000`)
+  }
   const isWithdrawn = async () => (await admin.get(Machine, 'm2')).status?.update?.phase === 'Rebooting'
-  const [response] = await Promise.all([slowRequest, wait('the phase Rebooting', isWithdrawn), faults.reboot('m2')])
-  assert.is(response, 'ok')
+  await underRequests('rebooting', async () => {
+    const [response] = await Promise.all([
+      requestSlowly(),
+      wait('the phase Rebooting', isWithdrawn),
+      faults.reboot('m2'),
+    ])
+    assert.is(response, 'ok')
+  })
   await wait('the end of the reboot', async () => !(await isWithdrawn()))
   assert.is((await faults.inside('m2', `cat ${SIGNALS}/hook ${SIGNALS}/unit`)).trim(), '0\ninactive')
 })

@@ -34,6 +34,7 @@ import { evictMirror } from '../handlers/mirrors.ts'
 import { requesterOf, SUCCESS } from '../handlers/write.ts'
 import { parseDeleteOptions } from '../parameters.ts'
 import { sendStatus } from '../reply.ts'
+import { deferEviction, shouldDefer } from './deferred-eviction.ts'
 
 const EVICTED: Disruption = { reason: 'EvictionByEvictionAPI', message: 'Eviction API: evicting' }
 const PREEMPTED: Disruption = {
@@ -53,7 +54,9 @@ export async function evict(call: Call): Promise<void> {
   if (!(await evictMirror(call, options.dryRun === true))) {
     await reserveDisruption(registry, objectOf(registry.get(place)), options.dryRun === true)
     const amend = (pod: ApiObject): ApiObject => markDisrupted(pod as Pod, isPreemption(value) ? PREEMPTED : EVICTED)
-    await registry.delete(place, { ...options, guard, amend, viaSubresource: 'eviction', author: authorOf(call) })
+    const deletion = { ...options, guard, amend, viaSubresource: 'eviction', author: authorOf(call) }
+    const isDeferred = !isPreemption(value) && shouldDefer(registry, objectOf(registry.get(place)) as Pod, deletion)
+    await (isDeferred ? deferEviction(registry, place, deletion) : registry.delete(place, deletion))
   }
   sendStatus(reply, { ...SUCCESS, code: 201 })
 }

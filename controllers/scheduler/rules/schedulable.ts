@@ -1,6 +1,10 @@
+import { hasAnnouncedReboot } from '../../../lib/workloads/machine-state.ts'
 import { createRule } from './rule.ts'
 
-/** A cordoned machine accepts only pods that tolerate the cordon. A machine that is being deleted accepts nothing. */
+/**
+ * A cordoned or rebooting machine accepts only pods that tolerate the cordon. A machine that is being deleted accepts
+ * nothing.
+ */
 export const schedulable = createRule<true>({
   name: 'schedulable',
   isMachineOnly: true,
@@ -8,13 +12,20 @@ export const schedulable = createRule<true>({
   constraint: ({ placement }) => placement.pod?.ignoresCordon,
   filter: (ignoresCordon) => ({
     rejects: ({ machine }) =>
-      Boolean(machine.metadata.deletionTimestamp || (machine.spec?.unschedulable && !ignoresCordon)),
-    explain: ({ name, machine }) =>
-      machine.metadata.deletionTimestamp
-        ? { reason: 'being deleted', fix: `add another machine: ${name} is being deleted` }
-        : { reason: 'cordoned', fix: `kubectl uncordon ${name}` },
+      Boolean(machine.metadata.deletionTimestamp) ||
+      (!ignoresCordon && (machine.spec?.unschedulable === true || hasAnnouncedReboot(machine))),
+    explain: ({ name, machine }) => {
+      if (machine.metadata.deletionTimestamp)
+        return { reason: 'being deleted', fix: `add another machine: ${name} is being deleted` }
+      if (machine.spec?.unschedulable) return { reason: 'cordoned', fix: `kubectl uncordon ${name}` }
+      return { reason: 'rebooting', fix: `wait for the reboot of ${name}` }
+    },
   }),
   cacheHints: {
-    machineFields: ({ metadata, spec }) => [metadata.deletionTimestamp, spec?.unschedulable],
+    machineFields: (machine) => [
+      machine.metadata.deletionTimestamp,
+      machine.spec?.unschedulable,
+      hasAnnouncedReboot(machine),
+    ],
   },
 })

@@ -109,4 +109,25 @@ test('a user without permissions on units is forbidden, even for units that do n
   }
 })
 
+test('without controllers to replace it first, the eviction of a single replica deletes it', async () => {
+  const labels = { app: 'solo' }
+  const template = { metadata: { labels }, spec: { containers: [{ name: 'c', image: 'app' }] } }
+  const spec = { selector: { matchLabels: labels }, template }
+  let ownerReferences: object[] = []
+  for (const kind of ['Deployment', 'ReplicaSet']) {
+    const path = `/apis/apps/v1/namespaces/default/${kind.toLowerCase()}s`
+    const { body } = await api.request('POST', path, { body: { metadata: { name: 'solo', ownerReferences }, spec } })
+    ownerReferences = [{ apiVersion: 'apps/v1', kind, name: 'solo', uid: body.metadata.uid, controller: true }]
+  }
+  const pods = '/api/v1/namespaces/default/pods'
+  const pod = { metadata: { name: 'solo', labels, ownerReferences }, spec: { ...template.spec, nodeName: 'm1' } }
+  await api.request('POST', pods, { body: pod })
+  const status = { phase: 'Running', conditions: [{ type: 'Ready', status: 'True' }] }
+  await api.request('PATCH', `${pods}/solo/status`, { body: { status }, type: MERGE })
+  await api.request('PATCH', `${MACHINES}/m1`, { body: { spec: { unschedulable: true } }, type: MERGE })
+  const eviction = { kind: 'Eviction', metadata: { name: 'solo' } }
+  assert.is((await api.request('POST', `${pods}/solo/eviction`, { body: eviction, as: bob })).code, 201)
+  assert.ok((await api.request('GET', `${pods}/solo`)).body.metadata.deletionTimestamp)
+})
+
 test.run()

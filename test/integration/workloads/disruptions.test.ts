@@ -1,10 +1,11 @@
 /** The control plane's paths that set DisruptionTarget. `lab/disruptions.test.ts` has those that need real machines. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Pod, PodDisruptionBudget } from '../../../crds/kubernetes/index.ts'
+import { Deployment, Pod, PodDisruptionBudget } from '../../../crds/kubernetes/index.ts'
 import { PriorityClass } from '../../../crds/kubernetes/quota.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
+import { awaitsReplacement } from '../../../lib/workloads/replacement.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { createDisruptedJob } from '../../support/objects/disrupted-job.ts'
@@ -123,6 +124,83 @@ test('the condition is cleared after two minutes without a deletion, unless the 
   await until(async () => (await readDisruption('stale')) === 'False', { what: 'a cleared condition' })
   assert.is(await readDisruption('recent'), 'True DeletionByTaintManager')
   assert.is(await readDisruption('pressure'), 'True TerminationByKubelet')
+})
+
+async function listReplicas(app: string): Promise<readonly Pod[]> {
+  return (await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: `app=${app}` })).items
+}
+
+/** Starts a Deployment in a pool of new machines, and returns its only pod. Later pods never become ready. */
+async function startSingle(app: string, machineCount: number): Promise<{ name: string; machine: string }> {
+  for (let at = 0; at < machineCount; at++)
+    await registerSimulatedMachine(fleet.admin, `${app}-${at}`, { pool: app }, LEASE_MS)
+  fleet.simulatedPods.hold(() => false)
+  const template = { metadata: { labels: { app } }, spec: { containers, nodeSelector: { pool: app } } }
+  const spec = { selector: { matchLabels: { app } }, template }
+  await fleet.admin.create(Deployment, { metadata: { name: app }, spec }, NAMESPACE)
+  const findRunning = async () => (await listReplicas(app)).find(({ status }) => status?.phase === 'Running')
+  const pod = await until(findRunning, { what: `${app} runs` })
+  fleet.simulatedPods.hold(() => true)
+  return { name: pod.metadata.name, machine: pod.spec.nodeName ?? '' }
+}
+
+function setCordon(machine: string, unschedulable: boolean): Promise<unknown> {
+  return fleet.admin.patch(Machine, machine, { type: 'merge', body: { spec: { unschedulable } } })
+}
+
+async function isKept(app: string, name: string): Promise<boolean> {
+  return (await listReplicas(app)).some(({ metadata }) => metadata.name === name && !metadata.deletionTimestamp)
+}
+
+const awaitDeletion = (app: string, name: string) =>
+  until(async () => !(await isKept(app, name)), { what: `${name} is deleted`, timeoutMs: 30_000 })
+
+test('an eviction from a cordoned machine waits for the replacement, but not forever', async () => {
+  const { name, machine } = await startSingle('solo', 2)
+  const spec = { maxUnavailable: 1, selector: { matchLabels: { app: 'solo' } } }
+  await fleet.admin.create(PodDisruptionBudget, { metadata: { name: 'solo' }, spec }, NAMESPACE)
+  await setCordon(machine, true)
+  await evict(name, { dryRun: ['All'] })
+  assert.is(await readDisruption(name), undefined)
+
+  await evict(name)
+  await evict(name)
+  await until(async () => (await listReplicas('solo')).length === 2, { what: 'a replacement' })
+  assert.ok(await isKept('solo', name))
+
+  await setCordon(machine, false)
+  const { status } = await fleet.admin.get(Pod, name, NAMESPACE)
+  const lastTransitionTime = new Date(Date.now() - 58_000).toISOString()
+  await patchStatus(name, { conditions: status?.conditions?.map((each) => ({ ...each, lastTransitionTime })) })
+  await awaitDeletion('solo', name)
+})
+
+test('such an eviction does not wait for a replacement that fits nowhere', async () => {
+  const { name, machine } = await startSingle('alone', 1)
+  await setCordon(machine, true)
+  await evict(name)
+  await awaitDeletion('alone', name)
+})
+
+for (const [app, isCordoned, deleteOptions] of [
+  ['uncordoned', false, {}],
+  ['hurried', true, { gracePeriodSeconds: 5 }],
+] as const)
+  test(`the ${app} eviction of a single replica deletes it at once`, async () => {
+    const { name, machine } = await startSingle(app, 2)
+    await setCordon(machine, isCordoned)
+    await evict(name, deleteOptions)
+    assert.not.ok(await isKept(app, name))
+  })
+
+test('a reboot on the host starts the replacement on another machine', async () => {
+  const { name, machine } = await startSingle('rebooted', 2)
+  const body = { status: { update: { phase: 'Rebooting' } } }
+  await fleet.admin.patch(Machine, machine, { type: 'merge', subresource: 'status', body })
+  const findReplacement = async () =>
+    (await listReplicas('rebooted')).find((pod) => pod.metadata.name !== name && pod.spec.nodeName)
+  assert.is.not((await until(findReplacement, { what: 'a replacement' })).spec.nodeName, machine)
+  assert.ok(awaitsReplacement(await fleet.admin.get(Pod, name, NAMESPACE)))
 })
 
 test.run()

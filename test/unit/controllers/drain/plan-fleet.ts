@@ -11,6 +11,8 @@ import type { Unit } from '../../../../crds/unit/unit.ts'
 import { createObjectCache } from '../../../../lib/client/informer.ts'
 
 export interface Fleet extends Pick<Observed, 'machines' | 'units' | 'pods' | 'refused' | 'now'> {
+  /** No other machine accepts a pod. */
+  readonly isFull?: boolean | undefined
   readonly budgets: readonly PodDisruptionBudget[]
   readonly claims?: readonly PersistentVolumeClaim[]
   readonly find?: ReturnType<DrainSources['ownersIn']>
@@ -29,5 +31,5 @@ export function planFleet(fleet: Fleet): Action[] {
     cluster ??= buildCluster({ ...fleet, units: [...fleet.units, ...asUnits(fleet.pods ?? [])] })
     return fitsElsewhere(units, cluster)
   }
-  return plan({ ...fleet, ...observe(), fitsOnOtherMachine })
+  return plan({ ...fleet, ...observe(), fitsOnOtherMachine, hasDestination: () => !fleet.isFull })
 }

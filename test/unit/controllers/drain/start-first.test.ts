@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { applyToPod, type PodDeps } from '../../../../controllers/machine-lifecycle/pods.ts'
 import { type PodSet, plan } from '../../../../controllers/workloads/replica-set/plan.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod, PodDisruptionBudget } from '../../../../crds/kubernetes/index.ts'
@@ -58,6 +59,9 @@ interface Case {
   readonly set?: object
   readonly budget?: object
   readonly isUncordoned?: boolean
+  readonly isRebooting?: boolean
+  readonly isFull?: boolean
+  readonly refusal?: string
 }
 
 const rolling = (maxSurge: unknown, maxUnavailable: unknown) => ({
@@ -68,14 +72,19 @@ const budget = (spec: object, disruptionsAllowed: number) => ({
 })
 
 /** Returns the actions on pods, followed by the message of the condition. */
-function planDrain({ pods = [OWN], deployment, set, budget, isUncordoned }: Case): string {
+function planDrain(input: Case): string {
+  const { pods = [OWN], deployment, set, budget, isUncordoned, isRebooting, isFull, refusal } = input
   const owners: Record<string, object> = {
     Deployment: { metadata: { uid: 'Deployment' }, spec: { replicas: 1, ...rolling('25%', '25%'), ...deployment } },
     ReplicaSet: { metadata: { uid: 'ReplicaSet', ownerReferences: ownedBy('Deployment') }, spec: {}, ...set },
   }
   const spec = isUncordoned ? {} : { unschedulable: true, taints: [{ key: DRAIN_TAINT, effect: 'NoSchedule' }] }
   const actions = planFleet({
-    machines: [{ metadata: { name: 'm1' }, spec } as Machine],
+    machines: [
+      { metadata: { name: 'm1' }, spec, status: isRebooting ? { update: { phase: 'Rebooting' } } : {} } as Machine,
+    ],
+    isFull,
+    refused: new Map(refusal ? [['pod/default/old', refusal]] : []),
     units: [],
     pods,
     budgets: budget ? [{ metadata: { name: 'web', namespace: 'default' }, ...budget } as PodDisruptionBudget] : [],
@@ -88,6 +97,9 @@ function planDrain({ pods = [OWN], deployment, set, budget, isUncordoned }: Case
 const withClaim = { nodeName: 'm1', volumes: [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }] }
 const mounted = { containers: [{ volumeMounts: [{ name: 'data', mountPath: '/data' }] }] }
 const pair = (peer: Pod): Case => ({ deployment: { replicas: 2 }, pods: [OWN, peer] })
+
+const BLOCKED = { ...budget({ minAvailable: 1 }, 0), refusal: 'refused' }
+const RECREATE = { deployment: { strategy: { type: 'Recreate' } } }
 
 const CASES: readonly [title: string, input: Case, expected: RegExp][] = [
   ['is replaced first by default', {}, /^replace, /],
@@ -102,6 +114,9 @@ const CASES: readonly [title: string, input: Case, expected: RegExp][] = [
   ['stops first at a quota', { pods: [OLD], set: { status: { conditions: [{ type: 'ReplicaFailure' }] } } }, /^evict/],
   ['is replaced first within its budget', budget({ maxUnavailable: 1 }, 1), /^replace, /],
   ['is left to a budget that allows nothing', budget({ maxUnavailable: 0 }, 0), /^evict, /],
+  ['names the way past its budget', BLOCKED, /refused; to start its replacement first, .*maxUnavailable: 1/],
+  ['names no such way if it would stop first', { ...BLOCKED, ...RECREATE }, /\(refused\)/],
+  ['names no such way if no machine has room', { ...BLOCKED, isFull: true }, /\(refused\)/],
   ['stops first if its budget accepts an outage', budget({ minAvailable: 0 }, 1), /^evict, /],
   ['names a replacement that is not ready', { pods: [OLD, STARTING] }, /^1 pod to go.*flotilla why pod\/default\/new/],
   ['is kept when the drain is canceled', { pods: [OLD, STARTING], isUncordoned: true }, /^keep$/],
@@ -111,5 +126,36 @@ const CASES: readonly [title: string, input: Case, expected: RegExp][] = [
 
 for (const [title, input, expected] of CASES)
   test(`a drained pod ${title}`, () => assert.match(planDrain(input), expected))
+
+function evicted(original: Pod, secondsAgo: number): Pod {
+  const condition = { ...readyFor(secondsAgo), type: 'DisruptionTarget', reason: 'EvictionByEvictionAPI' }
+  return { ...original, status: { conditions: [...(original.status?.conditions ?? []), condition] } } as Pod
+}
+
+const UNDRAINED: readonly [title: string, input: Case, expected: string][] = [
+  ['an evicted pod is replaced first', { pods: [evicted(OWN, 0)], ...budget({ maxUnavailable: 1 }, 0) }, 'replace'],
+  ['an uncordon does not cancel an eviction', { pods: [evicted(OLD, 59), STARTING] }, ''],
+  ['an eviction does not wait for longer than a minute', { pods: [evicted(OLD, 60), STARTING] }, 'evict'],
+  ['an eviction does not wait if no machine has room', { pods: [evicted(OLD, 1), UNSCHEDULABLE] }, 'evict'],
+  ['a reboot on the host starts a replacement', { isRebooting: true }, 'replace'],
+  ['a reboot does so despite a budget', { isRebooting: true, ...budget({ minAvailable: 1 }, 0) }, 'replace'],
+  ['a reboot keeps the mark', { isRebooting: true, pods: [OLD, UNSCHEDULABLE] }, ''],
+  ['a reboot leaves a pod that stops first', { isRebooting: true, ...RECREATE }, ''],
+  ['a reboot leaves a pod that fits nowhere else', { isRebooting: true, isFull: true }, ''],
+]
+
+for (const [title, input, expected] of UNDRAINED)
+  test(title, () => assert.is(planDrain({ ...input, isUncordoned: true }), expected))
+
+test('the loss of its machine completes the eviction of a pod', async () => {
+  let isDeleted = false
+  const remove = async (): Promise<void> => {
+    isDeleted = true
+  }
+  const deps = { client: { patch: async () => ({}), delete: remove }, events: { record: () => undefined } }
+  const action = { do: 'displace', pod: evicted(OLD, 1), reason: 'lost' } as const
+  await applyToPod(deps as unknown as PodDeps, action, new Date(NOW_MS), AbortSignal.timeout(10_000))
+  assert.ok(isDeleted)
+})
 
 test.run()

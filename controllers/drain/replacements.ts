@@ -1,0 +1,38 @@
+/**
+ * Starts the replacement of a pod that is about to stop without a drain: its eviction was accepted, or its machine was
+ * rebooted on the host. Unlike a drain, neither waits for longer than `REPLACEMENT_WAIT_MS`. Pure.
+ */
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { isDraining } from '../../crds/machine/drain.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { hasAnnouncedReboot } from '../../lib/workloads/machine-state.ts'
+import { isActive } from '../../lib/workloads/pod-state.ts'
+import { awaitsReplacement, isEvictionOverdue, isEvictionPending } from '../../lib/workloads/replacement.ts'
+import type { Action, Observed } from './plan.ts'
+
+export function planReplacements(observed: Observed): Action[] {
+  const machines = new Map(observed.machines.map((machine) => [machine.metadata.name, machine]))
+  return (observed.pods ?? []).filter(isActive).flatMap((pod) => {
+    const machine = machines.get(pod.spec.nodeName ?? '')
+    return machine === undefined ? [] : planPod(pod, machine, observed)
+  })
+}
+
+function planPod(pod: Readonly<Pod>, machine: Readonly<Machine>, observed: Observed): Action[] {
+  const { canStartFirst, hasDestination, now } = observed
+  const { name } = machine.metadata
+  const isMarked = awaitsReplacement(pod)
+  const evict = (reason: string): Action[] => [{ do: 'evict', pods: [pod], maxEvictions: 1, machine: name, reason }]
+  if (isEvictionPending(pod)) {
+    if (isEvictionOverdue(pod, now)) return evict('its replacement was not ready in time')
+    if (!canStartFirst(pod)) return evict('no replacement can start first')
+    return isMarked ? [] : [{ do: 'replace', pod, reason: `it was evicted from ${name}` }]
+  }
+  if (isDraining(machine)) return []
+  if (hasAnnouncedReboot(machine)) {
+    const isDue = !isMarked && canStartFirst(pod) && hasDestination(pod)
+    return isDue ? [{ do: 'replace', pod, reason: `${name} is rebooting` }] : []
+  }
+  // A replacement that never becomes ready would otherwise outlive its cause.
+  return isMarked ? [{ do: 'keep', pod, reason: 'the machine is neither draining nor rebooting' }] : []
+}
