@@ -29,10 +29,10 @@ import { isMoveFinished, isMovingFrom } from '../../lib/workloads/unit-state.ts'
 import { type Budget, type BudgetLookups, createBudget } from './budget.ts'
 import { type BlockedUnits, buildDrainedCondition, type Drain } from './condition.ts'
 import { createLastReplicaGuard, type LastReplicaGuard } from './last-replica.ts'
-import { planReplacements } from './replacements.ts'
+import { type ObservedPods, type PodAction, planReplacements } from './replacements.ts'
 import { suggestStartFirst } from './start-first.ts'
 
-export interface Observed {
+export interface Observed extends Pick<ObservedPods, 'canStartFirst' | 'hasDestination'> {
   /** At least those with a drain taint, a Drained condition, an announced reboot, an evicted unit or a marked pod. */
   readonly machines: readonly Readonly<Machine>[]
   /** At least those on these machines, and those with an annotation of this controller. */
@@ -45,10 +45,6 @@ export interface Observed {
   readonly lookups: BudgetLookups
   /** Why the pod waits for its replacement. Undefined if it stops first. */
   readonly findReplacementWait: (pod: Readonly<Pod>) => string | undefined
-  /** Whether the pod would start first if its budget allowed a disruption. */
-  readonly canStartFirst: (pod: Readonly<Pod>) => boolean
-  /** Whether another machine would accept the pod. */
-  readonly hasDestination: (pod: Readonly<Pod>) => boolean
   /** Why clients may still resolve a name to the machine. */
   readonly findDnsWait?: (machine: Readonly<Machine>) => string | undefined
   /** Whether the units fit together on another machine. */
@@ -68,16 +64,7 @@ export type Action =
       readonly machine: string
       readonly reason: string
     }
-  /** Evicts the first `maxEvictions` pods that their budgets allow. */
-  | {
-      readonly do: 'evict'
-      readonly pods: readonly Readonly<Pod>[]
-      readonly maxEvictions: number
-      readonly machine: string
-      readonly reason: string
-    }
-  /** Requests a replacement beside the pod, or cancels that. */
-  | { readonly do: 'replace' | 'keep'; readonly pod: Readonly<Pod>; readonly reason: string }
+  | PodAction
   | { readonly do: 'forget'; readonly unit: Readonly<Unit>; readonly marks: readonly Mark[]; readonly reason: string }
   /** The machine was uncordoned, which ends its drain. */
   | { readonly do: 'end'; readonly machine: Readonly<Machine>; readonly reason: string }

@@ -8,9 +8,30 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { hasAnnouncedReboot } from '../../lib/workloads/machine-state.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
 import { awaitsReplacement, isEvictionOverdue, isEvictionPending } from '../../lib/workloads/replacement.ts'
-import type { Action, Observed } from './plan.ts'
 
-export function planReplacements(observed: Observed): Action[] {
+export interface ObservedPods {
+  readonly machines: readonly Readonly<Machine>[]
+  readonly pods?: readonly Readonly<Pod>[]
+  /** Whether the pod would start first if its budget allowed a disruption. */
+  readonly canStartFirst: (pod: Readonly<Pod>) => boolean
+  /** Whether another machine would accept the pod. */
+  readonly hasDestination: (pod: Readonly<Pod>) => boolean
+  readonly now: Date
+}
+
+export type PodAction =
+  /** Evicts the first `maxEvictions` pods that their budgets allow. */
+  | {
+      readonly do: 'evict'
+      readonly pods: readonly Readonly<Pod>[]
+      readonly maxEvictions: number
+      readonly machine: string
+      readonly reason: string
+    }
+  /** Requests a replacement beside the pod, or cancels that. */
+  | { readonly do: 'replace' | 'keep'; readonly pod: Readonly<Pod>; readonly reason: string }
+
+export function planReplacements(observed: ObservedPods): PodAction[] {
   const machines = new Map(observed.machines.map((machine) => [machine.metadata.name, machine]))
   return (observed.pods ?? []).filter(isActive).flatMap((pod) => {
     const machine = machines.get(pod.spec.nodeName ?? '')
@@ -18,11 +39,11 @@ export function planReplacements(observed: Observed): Action[] {
   })
 }
 
-function planPod(pod: Readonly<Pod>, machine: Readonly<Machine>, observed: Observed): Action[] {
+function planPod(pod: Readonly<Pod>, machine: Readonly<Machine>, observed: ObservedPods): PodAction[] {
   const { canStartFirst, hasDestination, now } = observed
   const { name } = machine.metadata
   const isMarked = awaitsReplacement(pod)
-  const evict = (reason: string): Action[] => [{ do: 'evict', pods: [pod], maxEvictions: 1, machine: name, reason }]
+  const evict = (reason: string): PodAction[] => [{ do: 'evict', pods: [pod], maxEvictions: 1, machine: name, reason }]
   if (isEvictionPending(pod)) {
     if (isEvictionOverdue(pod, now)) return evict('its replacement was not ready in time')
     if (!canStartFirst(pod)) return evict('no replacement can start first')
