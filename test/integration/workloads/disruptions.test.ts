@@ -5,7 +5,7 @@ import { Deployment, Pod, PodDisruptionBudget } from '../../../crds/kubernetes/i
 import { PriorityClass } from '../../../crds/kubernetes/quota.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
-import { awaitsReplacement } from '../../../lib/workloads/replacement.ts'
+import { awaitsReplacement, REPLACEMENT_WAIT_MS } from '../../../lib/workloads/replacement.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { createDisruptedJob } from '../../support/objects/disrupted-job.ts'
@@ -178,8 +178,11 @@ test('an eviction from a cordoned machine waits for the replacement, but not for
 test('such an eviction does not wait for a replacement that fits nowhere', async () => {
   const { name, machine } = await startSingle('alone', 1)
   await setCordon(machine, true)
+  // The condition's time is rounded down to a second.
+  const earliestDeadlineMs = Date.now() + REPLACEMENT_WAIT_MS - 1_000
   await evict(name)
   await awaitDeletion('alone', name)
+  assert.ok(Date.now() < earliestDeadlineMs, 'only the deadline deleted the pod')
 })
 
 for (const [app, isCordoned, deleteOptions] of [
