@@ -23,6 +23,8 @@ import {
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import type { Ingress, IngressClass } from '../../lib/ingress/class.ts'
 import { isExcluded } from '../../lib/ingress/machines.ts'
+import { withWatches } from '../workloads/shared/controller.ts'
+import { watch } from '../workloads/shared/dependents.ts'
 import { admitsProxies, type PolicySpec, planProxyPolicies } from './proxy-policies.ts'
 
 export interface ProxyAdmissionOptions extends Pick<ControllerDeps, 'log'> {
@@ -34,6 +36,8 @@ export interface ProxyAdmissionOptions extends Pick<ControllerDeps, 'log'> {
 }
 
 const namespaceOf = ({ metadata }: Pick<ApiObject, 'metadata'>): string => metadata.namespace ?? ''
+const admittingNamespace = (ingress: Ingress) => (admitsProxies(ingress) ? namespaceOf(ingress) : undefined)
+const openedNamespace = (policy: Readonly<NetworkPolicy>) => (isProxyPolicy(policy) ? namespaceOf(policy) : undefined)
 
 export function createProxyAdmission(options: ProxyAdmissionOptions): Runnable {
   const { client, ingresses, ingressClasses, services, machines, log } = options
@@ -45,10 +49,12 @@ export function createProxyAdmission(options: ProxyAdmissionOptions): Runnable {
       return machine && isExcluded(machine) ? [] : addresses.filter((address) => parseAddress(address) !== undefined)
     })
   const reconcile: Reconcile = async ({ name: namespace }, { signal }) => {
+    const admitting = ingresses.inGroup(admittingNamespace, namespace)
+    if (admitting.length === 0 && policies.inGroup(openedNamespace, namespace).length === 0) return DONE
     const existing = policies.inGroup(namespaceOf, namespace)
     if (existing.length === 0) return DONE
     const planned = planProxyPolicies({
-      ingresses: ingresses.inGroup(namespaceOf, namespace),
+      ingresses: admitting,
       classes: ingressClasses.list(),
       services: services.inGroup(namespaceOf, namespace),
       policies: existing,
@@ -63,12 +69,14 @@ export function createProxyAdmission(options: ProxyAdmissionOptions): Runnable {
     for (const namespace of new Set(concerned.map(namespaceOf))) controller.enqueue(namespace)
   }
   const addresses = [distinctChanges(subnets, ({ spec }) => spec), distinctChanges(machines, isExcluded)]
-  const sources = [policies, ingresses, ingressClasses, services, ...addresses]
+  const namespaced = [policies, ingresses, services].map((source: Pick<Informer<ApiObject>, 'subscribe'>) =>
+    watch(source, (key) => [key.slice(0, key.indexOf('/'))]),
+  )
   return group('proxy-admission', [
     policies,
     subnets,
-    controller,
-    createTrigger('proxy-admission trigger', sources, enqueueAll),
+    withWatches(controller, namespaced, () => []),
+    createTrigger('proxy-admission trigger', [ingressClasses, ...addresses], enqueueAll),
   ])
 }
 
