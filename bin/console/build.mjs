@@ -37,6 +37,13 @@ function filesOf({ outputs }, entry) {
   return { script: basename(path), style: basename(cssBundle), imports: [...needed].map((used) => basename(used)) }
 }
 
+/** zod would add 90 KB to the page, and calls `new Function`, which its Content Security Policy forbids. */
+function assertNoSchemas({ outputs }) {
+  const inputs = Object.values(outputs).flatMap((output) => Object.keys(output.inputs))
+  if (inputs.some((path) => path.includes('node_modules/zod/')))
+    throw new Error('the console page includes zod; move the schema out of the module that the page imports')
+}
+
 /** Returns esbuild's metafile. */
 export async function buildPage(root, out) {
   rmSync(join(out, 'console'), { recursive: true, force: true })
@@ -62,6 +69,7 @@ export async function buildPage(root, out) {
     metafile: true,
     logLevel: 'warning',
   })
+  assertNoSchemas(metafile)
   for (const [name, entry] of Object.entries(entries))
     writeFileSync(join(out, 'console', `${name}.html`), document('Flotilla', filesOf(metafile, entry)))
   return metafile

@@ -1,5 +1,6 @@
 /** Finds each machine's fault, and decides from the reports of the whole fleet whether to believe it. Pure. */
-import { type Isolation, LINK_SYMPTOMS, type PeerLink, PROBED_PEERS } from '../../crds/machine/isolation.ts'
+import { LINK_SYMPTOMS, PROBED_PEERS } from '../../crds/machine/isolation.ts'
+import type { Isolation, PeerLink } from '../../crds/machine/isolation-fields.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { describeFault, findDiskFailure } from '../../crds/machine/machine-faults.ts'
 import {

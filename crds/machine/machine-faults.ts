@@ -1,6 +1,7 @@
 /** The conditions of a machine that is Ready, but cannot write to its disk or manage containers. */
 import type { Condition } from '../kind/metadata.ts'
-import { type Isolation, isOutOfService } from './isolation.ts'
+import { isOutOfService } from './isolation.ts'
+import type { Isolation } from './isolation-fields.ts'
 
 /** A disk that the machine needs has failed. Exists only while True. */
 export const DISK_FAILURE = 'DiskFailure'

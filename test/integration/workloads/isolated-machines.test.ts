@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, EndpointSlice, Machine, Pod, Service, Unit } from '../../../crds/index.ts'
-import type { PeerLink } from '../../../crds/machine/isolation.ts'
+import type { PeerLink } from '../../../crds/machine/isolation-fields.ts'
 import { isIsolated } from '../../../crds/machine/network-isolation.ts'
 import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import { reporting } from '../../support/objects/network-conditions.ts'

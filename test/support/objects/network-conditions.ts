@@ -1,6 +1,6 @@
 /** Machines with the conditions that describe their membership in the pod network. */
 import type { Condition } from '../../../crds/kind/metadata.ts'
-import type { Isolation } from '../../../crds/machine/isolation.ts'
+import type { Isolation } from '../../../crds/machine/isolation-fields.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { NETWORK_READY, NETWORK_UNAVAILABLE, PEERS_REACHABLE } from '../../../crds/machine/network-isolation.ts'
 import { setCondition } from '../../../lib/controller/conditions.ts'
