@@ -30,7 +30,7 @@ export interface ProxyState {
   readonly machine: string
   readonly address: string | undefined
   /** An `impaired` proxy runs, but is firewalled or its machine is isolated. None runs without an Ingress. */
-  readonly health: 'healthy' | 'impaired' | 'not running' | 'excluded' | 'failed'
+  readonly health: 'healthy' | 'held back' | 'impaired' | 'not running' | 'excluded' | 'failed'
   /** The machine is drained, or about to reboot or to be removed. */
   readonly isLeaving: boolean
 }
@@ -50,7 +50,9 @@ function readHealth(machine: Readonly<Machine>): ProxyState['health'] {
   const proxy = findCondition(machine.status?.conditions, INGRESS_READY)
   if (proxy === undefined) return 'not running'
   if (proxy.status !== 'True') return 'failed'
-  return proxy.reason === FIREWALL_BLOCKED || !canForward(machine) ? 'impaired' : 'healthy'
+  if (proxy.reason === FIREWALL_BLOCKED) return 'impaired'
+  if (machine.status?.isolation?.phase === 'HeldBack') return 'held back'
+  return canForward(machine) ? 'healthy' : 'impaired'
 }
 
 function isLeaving(machine: Readonly<Machine>): boolean {
@@ -80,7 +82,11 @@ export function listUsableProxies(name: Readonly<DNSName>, machines: Fleet['mach
     .filter(isMachineReady)
     .some(({ status }) => findCondition(status?.conditions, INGRESS_READY) !== undefined)
   // The name must resolve before the first Ingress can get its certificate.
-  return isIngressInUse ? firstNonEmpty(withHealth('healthy'), withHealth('impaired')) : withHealth('not running')
+  if (!isIngressInUse) return withHealth('not running')
+  const healthy = withHealth('healthy')
+  // A held-back machine works, so it serves the name better than one that is about to stop.
+  const substitutes = healthy.every((proxy) => proxy.isLeaving) ? withHealth('held back') : []
+  return firstNonEmpty([...healthy, ...substitutes], withHealth('impaired'))
 }
 
 export interface Choice {

@@ -35,7 +35,7 @@ function listWithdrawals(
   const candidates = (status?.addresses ?? []).map((address): Withdrawal => {
     const failed = proxies
       .filter((proxy) => proxy.address === address && !proxy.isLeaving)
-      .find(({ health }) => health === 'failed' || health === 'impaired')
+      .find(({ health }) => health === 'failed' || health === 'impaired' || health === 'held back')
     return { address, cachedUntil, planned: failed === undefined, ...(failed && { machineName: failed.machine }) }
   })
   const unpublished = proxies.filter(({ address = '' }) => !published.includes(address))

@@ -112,6 +112,11 @@ test('a held-back machine is withdrawn unless it is the last, and a declared rep
   assert.equal([chooseWith(1), chooseWith(0)], [[A1], [A1, A2]])
 })
 
+test('a held-back machine takes over from the last healthy one before its reboot', () => {
+  assert.equal(choose([withIsolation(M1, { phase: 'HeldBack', reason: 'DiskFailure' }), LEAVING]), [A1])
+  assert.equal(choose([withIsolation(M1, { phase: 'Isolated', reason: 'DiskFailure' }), LEAVING]), [A2])
+})
+
 test('a returning machine must be stable even if it first reports no address, or another one', () => {
   const outcome = { reason: 'Published', message: '', addresses: [A1] } as const
   const withdrawn = afterWithdrawing(proxyMachine(2, LOST))
