@@ -126,12 +126,14 @@ function podsToUpdate(state: State): Readonly<Pod>[] {
   const { type, rollingUpdate } = set.spec.updateStrategy ?? {}
   if (type === 'OnDelete') return []
   const stale: Readonly<Pod>[] = []
-  let missing = 0
   const most = Math.max(1, scaleIntOrPercent(rollingUpdate?.maxUnavailable ?? 1, members.length, Math.floor))
   const cutOff = members.flatMap(({ pod }) => (pod && isAvailable(pod) && isCutOff(pod) ? [pod] : []))
   const descending = members.filter(({ ordinal }) => ordinal >= partitionStart(set)).toReversed()
   const primaries = descending.filter((member) => isUpdatedLast(member, state))
-  for (const member of [...descending.filter((each) => !primaries.includes(each)), ...primaries]) {
+  const updating = descending.filter((member) => isCountedFirst(member, state))
+  let missing = updating.length
+  const remaining = descending.filter((member) => !primaries.includes(member) && !updating.includes(member))
+  for (const member of [...remaining, ...primaries]) {
     const { pod } = member
     if (primaries.includes(member) && stale.length + missing > 0) break
     // An isolated pod is no substitute for a reachable one, but its own update is judged as if it were reachable.
@@ -145,9 +147,20 @@ function podsToUpdate(state: State): Readonly<Pod>[] {
   return stale
 }
 
+function hasDeclaredPrimary({ metadata }: Readonly<StatefulSet>): boolean {
+  return metadata.annotations?.[PRIMARY_ANNOTATION] !== undefined
+}
+
+/** The order changes with the primary, so an update in progress can come after the next candidate. */
+function isCountedFirst({ pod }: Member, { set, update, isAvailable }: State): boolean {
+  if (!hasDeclaredPrimary(set)) return false
+  if (pod === undefined || pod.metadata.deletionTimestamp !== undefined) return true
+  return revisionOf(pod) === update && !isAvailable(pod)
+}
+
 /** A primary that does not serve keeps its place in the order, where it counts against `maxUnavailable`. */
 function isUpdatedLast({ pod }: Member, { set, isAvailable, isCutOff }: State): boolean {
-  if (pod === undefined || set.metadata.annotations?.[PRIMARY_ANNOTATION] === undefined) return false
+  if (pod === undefined || !hasDeclaredPrimary(set)) return false
   return isPrimary(set, pod) && isAvailable(pod) && !isCutOff(pod)
 }
 

@@ -169,6 +169,8 @@ for (const [title, spec, given, expect] of [
   ['is not updated with the standbys', rolling({ maxUnavailable: 3 }), pods(OLD, OLD, PRIMARY), 'db-1 db-0'],
   ['does not wait for pods below the partition', rolling({ partition: 1 }), pods(OLD, {}, PRIMARY), 'db-2'],
   ['stays below the partition', rolling({ partition: 1 }), pods(PRIMARY, {}, {}), ''],
+  ['that has moved does not let a second pod stop', parallel, pods(PRIMARY, NOT_READY, OLD), ''],
+  ['that is unready waits for a standby', parallel, pods(OLD, NOT_READY, { ...PRIMARY, ready: false }), ''],
   ['counts as unavailable while it stops', parallel, pods(OLD, OLD, { ...PRIMARY, isGoing: true }), ''],
 ] as const)
   test(`a declared primary ${title}`, () => {
