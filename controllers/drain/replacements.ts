@@ -2,6 +2,7 @@
  * Starts the replacement of a pod that is about to stop without a drain: its eviction was accepted, or its machine was
  * rebooted on the host. Unlike a drain, neither waits for longer than `REPLACEMENT_WAIT_MS`. Pure.
  */
+import { isServiceObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isDraining } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -51,7 +52,8 @@ function planPod(pod: Readonly<Pod>, machine: Readonly<Machine>, observed: Obser
   }
   if (isDraining(machine)) return []
   if (hasAnnouncedReboot(machine)) {
-    const isDue = !isMarked && canStartFirst(pod) && hasDestination(pod)
+    // A Compose service keeps its files through a reboot, but would lose them in a move.
+    const isDue = !isMarked && !isServiceObject(pod) && canStartFirst(pod) && hasDestination(pod)
     return isDue ? [{ do: 'replace', pod, reason: `${name} is rebooting` }] : []
   }
   // A replacement that never becomes ready would otherwise outlive its cause.

@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { applyToPod, type PodDeps } from '../../../../controllers/machine-lifecycle/pods.ts'
 import { type PodSet, plan } from '../../../../controllers/workloads/replica-set/plan.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod, PodDisruptionBudget } from '../../../../crds/kubernetes/index.ts'
 import { DRAIN_TAINT } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
@@ -28,6 +29,7 @@ function pod(name: string, condition: object, spec: object = {}, more: object = 
 
 const OWN = pod('old', readyFor(60), { nodeName: 'm1' })
 const OLD = pod('old', readyFor(60), { nodeName: 'm1' }, MARKED)
+const COMPOSE = pod('old', readyFor(60), { nodeName: 'm1' }, { labels: { [MANAGED_BY_LABEL]: MANAGED_BY } })
 const STARTING = pod('new', { type: 'Ready', status: 'False' }, { nodeName: 'm2' })
 const UNSCHEDULABLE = pod('new', { type: 'PodScheduled', status: 'False', reason: 'Unschedulable' })
 
@@ -141,6 +143,7 @@ const UNDRAINED: readonly [title: string, input: Case, expected: string][] = [
   ['a reboot does so despite a budget', { isRebooting: true, ...budget({ minAvailable: 1 }, 0) }, 'replace'],
   ['a reboot keeps the mark', { isRebooting: true, pods: [OLD, UNSCHEDULABLE] }, ''],
   ['a reboot leaves a pod that stops first', { isRebooting: true, ...RECREATE }, ''],
+  ['a reboot leaves a Compose service with its files', { isRebooting: true, pods: [COMPOSE] }, ''],
   ['a reboot leaves a pod that fits nowhere else', { isRebooting: true, isFull: true }, ''],
 ]
 
