@@ -16,19 +16,26 @@ import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import type { Target } from './expose-target.ts'
 import { listAll } from './objects.ts'
-import { type CheckSummary, MAX_NAMED, summarizeCheck } from './proxy-checks.ts'
+import { type CheckSummary, MAX_NAMED, measureReach, type Reach, summarizeCheck } from './proxy-checks.ts'
 
 const POLL_MS = 500
 const SILENT_ROUNDS = 4
 
 /** The check has completed, and the route does not work. */
-export class NotServedError extends Error {}
+export class NotServedError extends Error {
+  readonly reach: Reach
 
-/** Whether a proxy reaches an endpoint of the Ingress now. False if that cannot be checked. */
-export async function isServed(session: Session, name: string, target: Target): Promise<boolean> {
-  if (!(await hasFeature(session, 'IngressChecks'))) return false
+  constructor(message: string, reach: Reach = new Map()) {
+    super(message)
+    this.reach = reach
+  }
+}
+
+/** Empty if the Ingress cannot be checked. */
+export async function readReach(session: Session, name: string, target: Target): Promise<Reach> {
+  if (!(await hasFeature(session, 'IngressChecks'))) return new Map()
   const check = await readCheck(session, name, target).catch(ignoreApiError(404))
-  return (check?.proxies ?? []).some(({ endpoints }) => endpoints.some(({ answer }) => answer === 'open'))
+  return measureReach(check?.proxies ?? [])
 }
 
 /** Throws `NotServedError` if a proxy does not serve the Ingress in time. Warns of whatever could not be checked. */
@@ -76,7 +83,7 @@ async function conclude(
   session: Session,
   name: string,
   { namespace, reference }: Target,
-  { served, failures, omissions, lacksEndpoints }: CheckSummary,
+  { served, failures, omissions, lacksEndpoints, reach }: CheckSummary,
   backend: Assessment | undefined,
 ): Promise<void> {
   const { out } = session
@@ -86,7 +93,7 @@ async function conclude(
   if (causes.length > 0) {
     const [ingress] = await assess(session, [{ kind: INGRESSES.kind, group: INGRESSES.group, namespace, name }])
     const steps = ingress?.tone === 'good' ? [] : (ingress?.next ?? []).map(printable)
-    throw new NotServedError([`${reference} is not served by every proxy`, ...causes, ...steps].join('\n  '))
+    throw new NotServedError([`${reference} is not served by every proxy`, ...causes, ...steps].join('\n  '), reach)
   }
   const unready = `the route answers 503 until ${reference} is ready, so its connections were not checked`
   if (lacksEndpoints) out.warn(backendCause ? `${unready}; ${backendCause}` : unready)

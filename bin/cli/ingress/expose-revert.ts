@@ -7,13 +7,14 @@ import { createReverter } from '../objects/atomic/revert.ts'
 import { CommandFailure } from '../terminal/failure.ts'
 import { deadlineAfter } from '../workloads/wait.ts'
 import type { NotServedError } from './expose-check.ts'
+import { hasWorsened, type Reach } from './proxy-checks.ts'
 
 export interface Exposure {
   /** As `flotilla why` takes it. */
   readonly ingress: string
   readonly changes: readonly Change[]
-  /** Whether a proxy served the Ingress before the changes. Otherwise they may be a repair, and are not reverted. */
-  readonly wasServed: boolean
+  /** Changes that make no proxy worse may be a repair, and are not reverted. */
+  readonly reachBefore: Reach
 }
 
 /** Lets the revert outlast a failover of the servers. */
@@ -21,8 +22,8 @@ const REVERT_TIMEOUT_MS = 120_000
 
 /** Returns the error that ends the command. Never rejects. */
 export async function handleFailedCheck(session: Session, error: NotServedError, exposure: Exposure): Promise<Error> {
-  const { ingress, changes, wasServed } = exposure
-  if (!wasServed || changes.length === 0) {
+  const { ingress, changes, reachBefore } = exposure
+  if (!hasWorsened(reachBefore, error.reach) || changes.length === 0) {
     const next = `correct the cause and run this command again, or run "flotilla why ${ingress}"`
     return new Error(`${error.message}\n  ${describeRemaining(changes)}; ${next}`)
   }

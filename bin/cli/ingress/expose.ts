@@ -27,7 +27,7 @@ import { readObject, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { Change } from '../objects/atomic/change.ts'
 import { asUnit, unitNameOf } from '../units/units.ts'
-import { checkExposure, isServed, NotServedError } from './expose-check.ts'
+import { checkExposure, NotServedError, readReach } from './expose-check.ts'
 import { handleFailedCheck } from './expose-revert.ts'
 import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, type Workload, workloadTarget } from './expose-target.ts'
 import { findObject, type Routing, readRouting } from './objects.ts'
@@ -90,18 +90,17 @@ export async function expose(session: Session, word: string, options: ExposeOpti
 
   // A dry run comes first, so that a rejected object leaves nothing half done.
   const checked = await write(session, changedUnit, objects, true)
-  const conflict = checked.warnings.find(isForeignRouteConflict)
-  if (conflict !== undefined) throw new Error(`cannot expose ${reference}: ${conflict}`)
+  refuseForeignRoute(reference, checked.warnings)
   const isChecked = options.wait && !options.dryRun
   const isUpdate = checked.changes.length > 0 && findIngress(routing, namespace, name) !== undefined
-  const wasServed = isChecked && isUpdate && (await isServed(session, name, target))
+  const reachBefore = isChecked && isUpdate ? await readReach(session, name, target) : new Map()
   const { lines, warnings, changes } = options.dryRun ? checked : await write(session, changedUnit, objects, false)
   for (const warning of new Set(warnings)) out.note(`Warning: ${warning}`)
   const check = async (): Promise<void> => {
     if (!isChecked) return
     await checkExposure(session, name, target, timeoutMs).catch(async (error: unknown) => {
       if (!(error instanceof NotServedError)) throw error
-      throw await handleFailedCheck(session, error, { ingress: `ingress/${namespace}/${name}`, changes, wasServed })
+      throw await handleFailedCheck(session, error, { ingress: `ingress/${namespace}/${name}`, changes, reachBefore })
     })
   }
   if (options.output !== undefined) {
@@ -114,6 +113,11 @@ export async function expose(session: Session, word: string, options: ExposeOpti
   for (const host of hosts) await out.line(`${tls?.isExpected ? 'https' : 'http'}://${host}${route.path}`)
   if (options.dryRun) return
   out.note(`To check the route and certificate, run: flotilla why ingress/${namespace}/${name}`)
+}
+
+function refuseForeignRoute(reference: string, warnings: readonly string[]): void {
+  const conflict = warnings.find(isForeignRouteConflict)
+  if (conflict !== undefined) throw new Error(`cannot expose ${reference}: ${conflict}`)
 }
 
 function checkOptions({ host, path, tls, tlsSecret }: ExposeOptions): string[] {

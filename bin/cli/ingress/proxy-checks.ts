@@ -5,6 +5,9 @@ import type { ProxyCheck, RouteCheck } from '../../../lib/ingress/route-check.ts
 import { groupBy } from '../../../lib/util/group-by.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 
+/** For each machine, the share of the endpoints that its proxy reaches. */
+export type Reach = ReadonlyMap<string, number>
+
 export interface CheckSummary {
   /** The machines whose proxy has the route and reaches all of its endpoints. */
   readonly served: readonly string[]
@@ -13,6 +16,7 @@ export interface CheckSummary {
   readonly omissions: readonly string[]
   /** A proxy has the route, but no endpoint to connect to. */
   readonly lacksEndpoints: boolean
+  readonly reach: Reach
   /** A later check may have a better result. */
   readonly isPending: boolean
 }
@@ -32,8 +36,22 @@ export function summarizeCheck({ proxies: all }: RouteCheck, port: number): Chec
     failures: isProxyMissing ? ['no machine runs a proxy'] : failures,
     omissions: describeByMachine(proxies, describeOmission),
     lacksEndpoints: checked.some(({ endpoints }) => endpoints.length === 0),
+    reach: measureReach(proxies),
     isPending: failures.length > 0 || proxies.some(({ state }) => state === 'NoResponse'),
   }
+}
+
+export function measureReach(proxies: readonly ProxyCheck[]): Reach {
+  return new Map(
+    proxies.map(({ machine, endpoints }) => {
+      const open = endpoints.filter(({ answer }) => answer === 'open')
+      return [machine, open.length / Math.max(1, endpoints.length)]
+    }),
+  )
+}
+
+export function hasWorsened(before: Reach, after: Reach): boolean {
+  return [...before].some(([machine, share]) => (after.get(machine) ?? 0) < share)
 }
 
 function describeByMachine(

@@ -4,6 +4,7 @@ import * as assert from 'uvu/assert'
 import type { Session } from '../../../../bin/cli/client/session.ts'
 import { checkExposure } from '../../../../bin/cli/ingress/expose-check.ts'
 import type { Target } from '../../../../bin/cli/ingress/expose-target.ts'
+import { hasWorsened, measureReach } from '../../../../bin/cli/ingress/proxy-checks.ts'
 import { DIAGNOSIS_PATH } from '../../../../lib/diagnosis/report.ts'
 import { FLEET_INFO_PATH } from '../../../../lib/server-api/fleet-info.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
@@ -41,6 +42,23 @@ test('a workload that cannot start yet is a warning with its cause, and is not a
 test('a Service that does not lead to the running workload is a failure', async () => {
   const { failure } = await expose({ kind: 'Service', name: 'web' }, 'no pod has the port')
   assert.match(failure ?? '', /is not served by every proxy[\s\S]*no pod has the port/)
+})
+
+/** One proxy for each argument, with the answers of its endpoints. */
+function reachOf(...answers: readonly (readonly ('open' | 'refused')[])[]) {
+  const endpointsOf = (index: number) =>
+    (answers[index] ?? []).map((answer) => ({ service: 'web', address: '10.0.0.1', port: 8080, answer }))
+  return measureReach(
+    answers.map((_, index) => ({ machine: `m${index}`, state: 'Checked', endpoints: endpointsOf(index) })),
+  )
+}
+
+test('only a change that makes a proxy worse is reverted', () => {
+  const before = reachOf(['open', 'open'], ['refused', 'refused'])
+  assert.not.ok(hasWorsened(before, before))
+  assert.ok(hasWorsened(before, reachOf(['open', 'refused'], ['open', 'open'])))
+  assert.ok(hasWorsened(before, reachOf([], [])))
+  assert.not.ok(hasWorsened(reachOf(), reachOf(['refused'])))
 })
 
 test.run()
