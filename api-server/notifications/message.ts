@@ -46,8 +46,7 @@ export interface Message extends Readonly<Texts> {
 
 /** A halted update is not among these, because the diagnosis reports it as a problem. */
 export const UPDATE_RESULTS: ReadonlyMap<string | undefined, string> = new Map([
-  // A requested reboot ends in this phase too.
-  ['Complete', 'has completed its reboots'],
+  ['Complete', 'has finished its update'],
   ['Incomplete', 'has finished its update, but not on every machine'],
   ['RolledBack', 'has rolled back its update'],
 ])
@@ -148,8 +147,10 @@ export function describeResolution({ id, object, reason, since, alerts }: Messag
   return { ...createMessage('resolved', { id, object, summary, reason, since }), alerts }
 }
 
-export function describeUpdate({ metadata, status: { phase, haltedReason, conditions } = {} }: UpdatePolicy): Message {
-  const summary = `${UPDATE_RESULTS.get(phase)}: ${findCondition(conditions, 'Progressing')?.message ?? phase}`
+export function describeUpdate({ metadata, status = {} }: UpdatePolicy): Message {
+  const { phase, version, haltedReason, conditions } = status
+  const result = phase === 'Complete' && !version ? 'has completed its reboots' : UPDATE_RESULTS.get(phase)
+  const summary = `${result}: ${findCondition(conditions, 'Progressing')?.message ?? phase}`
   const object = `updatepolicy/${metadata.name}`
   return createMessage('update', { object, summary, reason: `Update${phase}`, cause: haltedReason })
 }

@@ -7,10 +7,17 @@ import type { ObjectRef } from '../../lib/diagnosis/report.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { runReconciler } from '../registry/reconciler.ts'
 import type { Registry } from '../registry/registry.ts'
-import { observe } from './findings.ts'
+import { type Observation, observe } from './findings.ts'
 import { type NotifierDeps, Sender } from './sender.ts'
 import { list, put, read, withStoreTimeout } from './storage.ts'
 
+interface Role {
+  readonly isLeader: boolean
+  /** False if the store did not answer, so that `isLeader` is the result of an earlier election. */
+  readonly isConfirmed: boolean
+}
+
+const CONFIRMED_LEADER: Role = { isLeader: true, isConfirmed: true }
 const POLL = { minMs: 1_000, maxMs: 10_000, timesPerDelay: 6 }
 const LEASE = { kind: Lease, namespace: 'kube-system', name: 'flotilla-notifier' }
 const LEASE_DURATION_MS = 30_000
@@ -21,19 +28,28 @@ export async function run(deps: NotifierDeps, signal: AbortSignal): Promise<void
     const kind = registry.feed.kinds.all.find((each) => each.kind === kindName && each.group === group)
     return (kind && read(registry, { kind, namespace, name })?.metadata.creationTimestamp) ?? ''
   }
-  const isLeader = registry.store.shared ? createElection(registry, deps.name) : async () => true
+  const elect = registry.store.shared ? createElection(registry, deps.name) : async () => CONFIRMED_LEADER
   const senders = new Map<string | undefined, Sender>()
+  /** Undefined unless this server is the one that sends. */
+  const observeAsLeader = async (): Promise<Observation | undefined> => {
+    const { isLeader, isConfirmed } = await elect()
+    if (!isLeader) return undefined
+    const observation = observe(await diagnosis.fleet({ canRead: () => true, canSeeServers: true }), creationTimeOf)
+    if (isConfirmed || observation.isStoreDown) return observation
+    // The store has just returned. Another server may have taken over, whose state must not be overwritten.
+    return (await elect()).isLeader ? observation : undefined
+  }
   const reconcile = async (): Promise<Result> => {
     const receivers = list<NotificationReceiver>(registry, NotificationReceiver)
     for (const [uid, sender] of senders)
       if (!receivers.some(({ metadata }) => metadata.uid === uid) && senders.delete(uid)) void sender.stop(0)
     if (receivers.length === 0) return DONE
-    if (!(await isLeader())) {
+    const observation = await observeAsLeader()
+    if (observation === undefined) {
       for (const sender of senders.values()) void sender.handOver(signal)
       senders.clear()
       return { requeueAfterMs: POLL.maxMs }
     }
-    const observation = observe(await diagnosis.fleet({ canRead: () => true, canSeeServers: true }), creationTimeOf)
     for (const receiver of receivers) {
       const sender = senders.get(receiver.metadata.uid) ?? new Sender(deps, receiver)
       senders.set(receiver.metadata.uid, sender)
@@ -57,7 +73,7 @@ function sendHeartbeats(senders: readonly Sender[]): void {
 }
 
 /** Unlike the controllers' election, this keeps the leader while the store is down, so that the outage is sent. */
-function createElection(registry: Registry, holderIdentity: string): () => Promise<boolean> {
+function createElection(registry: Registry, holderIdentity: string): () => Promise<Role> {
   let isLeader = false
   let seen: { readonly resourceVersion: string | undefined; readonly atMs: number } | undefined
   const acquireOrRenew = async (): Promise<boolean> => {
@@ -72,12 +88,14 @@ function createElection(registry: Registry, holderIdentity: string): () => Promi
     return true
   }
   return async () => {
-    // A renewal that timed out can be applied later, so a conflict does not mean that another server holds the Lease.
-    isLeader = await withStoreTimeout(() => acquireOrRenew().catch(acquireOrRenew)).catch(() => {
+    try {
+      // A renewal that timed out can be applied later, so a conflict does not mean that another server holds the Lease.
+      isLeader = await withStoreTimeout(() => acquireOrRenew().catch(acquireOrRenew))
+      return { isLeader, isConfirmed: true }
+    } catch {
       // The holder cannot renew during an outage, so that time does not count toward the expiry.
       seen = undefined
-      return isLeader
-    })
-    return isLeader
+      return { isLeader, isConfirmed: false }
+    }
   }
 }
