@@ -56,7 +56,8 @@ export class RecentEntries {
 
   #completeEviction(arrival: NewEntry, nowMs: number): void {
     for (const [key, { entry }] of this.#recent) {
-      const isWaiting = entry.reason === EVICTED && entry.type === 'Problem' && key === keyOf(arrival, entry.summary)
+      const isSameObject = keyOf(entry, '') === keyOf(arrival, '')
+      const isWaiting = entry.reason === EVICTED && entry.type === 'Problem' && isSameObject
       if (!isWaiting || entry.summary === describeEviction(arrival.machine)) continue
       this.#put(key, { ...entry, type: 'Failover', summary: `${entry.summary} and ${arrival.summary}` }, nowMs)
       return

@@ -100,4 +100,15 @@ test('a later eviction does not change where an earlier one moved to', () => {
   )
 })
 
+test('an eviction by the agent becomes a failover too', () => {
+  const changes = [
+    { reason: 'Evicted', summary: 'had a pod evicted', machine: 'm1' },
+    { reason: 'Arrived', summary: 'moved to m2', machine: 'm2' },
+  ]
+  assert.equal(
+    mergeRecent(changes).map(({ type, summary }) => `${type}: ${summary}`),
+    ['Failover: had a pod evicted and moved to m2'],
+  )
+})
+
 test.run()
