@@ -25,6 +25,11 @@ export interface Evidence {
   readonly change?: RecentChange | undefined
 }
 
+interface Failure {
+  readonly failedMs: number
+  readonly isSuspect: (revision: Revision) => boolean
+}
+
 type ReadText = (path: string) => Promise<string>
 
 const MAX_LINE_LENGTH = 300
@@ -46,7 +51,7 @@ export async function gatherEvidence(cause: Cause, readText: ReadText, lines = 5
   const isSuspect = (revision: Revision): boolean => !isProcess || !isIncidental(revision, failedMs)
   const [log, ...changes] = await Promise.all([
     readLog(cause, readText, lines).catch(() => []),
-    ...inputs.map((input) => readLastChange(input, isSuspect, readText).catch(() => undefined)),
+    ...inputs.map((input) => readLastChange(input, { isSuspect, failedMs }, readText).catch(() => undefined)),
   ])
   const found = changes.filter((change) => change !== undefined)
   const [change] = found.sort(byLatestChange)
@@ -78,7 +83,7 @@ function unitMessage(entry: string): string[] {
 
 async function readLastChange(
   object: ObjectRef,
-  isSuspect: (revision: Revision) => boolean,
+  { isSuspect, failedMs }: Failure,
   readText: ReadText,
 ): Promise<RecentChange | undefined> {
   const path = `${objectPath(object)}/${REVISIONS}?limit=${MAX_REVISIONS}`
@@ -91,6 +96,9 @@ async function readLastChange(
   const change = { object, action, user, time, summary }
   // Undoing a revert would deploy the rejected version again.
   if (isRevert(revision, edits[edits.indexOf(revision) + 1])) return { ...change, canUndo: false }
+  // The edit took effect before the restart, which may have pulled another image.
+  const laterRestarts = byUsers.slice(0, byUsers.indexOf(revision)).filter(isRestart)
+  if (laterRestarts.some((restart) => Date.parse(restart.time) <= failedMs)) return { ...change, canUndo: false }
   if (revision === byUsers[0]) return { ...change, canUndo: undoTo !== undefined }
   const target = revisions.find((each) => each.revision === revision.revision - 1 && each.restorable)
   return target ? { ...change, canUndo: true, undoTo: target.revision } : { ...change, canUndo: false }

@@ -17,7 +17,7 @@ async function suggestUndo(failedMinute: number, fields: readonly string[], obje
   const history = JSON.stringify({ undoTo: fields.length - 1, revisions: revisions.toReversed() })
   const cause = { object, inputs: [object], reason: 'Failed', message: '', since: at(failedMinute) }
   const { change } = await gatherEvidence(cause, async () => history)
-  return change && formatUndoCommand(change)
+  return change && (change.canUndo ? formatUndoCommand(change) : `no undo of ${change.time}`)
 }
 
 test('incidental changes since the failure began are not blamed', async () => {
@@ -34,7 +34,8 @@ test('a restart is never blamed, and does not hide the edit before it', async ()
   const restart = 'spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt'
   assert.is(await suggestUndo(15, [restart, restart]), undefined)
   const fields = ['spec.content', 'spec.content', restart]
-  assert.is(await suggestUndo(15, fields), 'flotilla undo unit/web.service --to 1')
+  assert.is(await suggestUndo(2, fields), 'flotilla undo unit/web.service --to 1')
+  assert.is(await suggestUndo(15, fields), `no undo of ${at(2)}`)
 })
 
 test('an annotation of an Ingress may always be the cause', async () => {
