@@ -224,6 +224,13 @@ export async function allowForwarding(): Promise<void> {
   if ((await readFile(FORWARDING, 'utf8')).trim() !== '1') await writeFile(FORWARDING, '1')
 }
 
+const MTU_PROBING = '/proc/sys/net/ipv4/tcp_mtu_probing'
+
+/** Lets the host's TCP connections recover, by sending smaller segments, if a path silently drops large packets. */
+export async function enableMtuProbing(): Promise<void> {
+  if ((await readFile(MTU_PROBING, 'utf8')).trim() === '0') await writeFile(MTU_PROBING, '1')
+}
+
 const SETTINGS = '/proc/sys/net/ipv4/conf'
 
 /** Sets `route_localnet` on the pod network's links. The `guard` chain drops packets addressed directly to loopback. */

@@ -24,7 +24,16 @@ import { createCheckpointSaver } from './checkpoint.ts'
 import { splitRange } from './docker/settings.ts'
 import { syncAcceptRules, syncIpv6Rules } from './firewall.ts'
 import { syncFirewalld } from './firewalld.ts'
-import { allowForwarding, apply, type Kernel, observe, PeerRejectedError, watchKernel, withIpv6 } from './kernel.ts'
+import {
+  allowForwarding,
+  apply,
+  enableMtuProbing,
+  type Kernel,
+  observe,
+  PeerRejectedError,
+  watchKernel,
+  withIpv6,
+} from './kernel.ts'
 import { acquireLease, type LeaseDeps, type LeaseReport, leaseOf, publishLease, releaseLeases } from './lease.ts'
 import {
   buildMesh,
@@ -358,6 +367,7 @@ async function program(
   const steps = plan(mesh, kernel)
   const { all = [], isMasqueraded, wireguard, vxlan } = mesh.ranges ?? {}
   if (isMasqueraded) await allowForwarding()
+  if (mesh.ranges) await enableMtuProbing().catch((error: unknown) => warnOnce('failed to enable MTU probing', error))
   const syncTable = () => table.syncRules(mesh.ranges, mesh.vteps, mesh.forwarders)
   // Plain text is blocked before the routes of another backend are removed, and VXLAN is filtered before its port opens.
   // An error here recurs below.

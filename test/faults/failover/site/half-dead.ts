@@ -155,6 +155,8 @@ export async function endureFault(site: Site, fault: PartialFault, victim: Victi
     // The problems of other machines mention the host too.
     const subject = new RegExp(`(machine/|pods of |link to )${host}`)
     const cause = entries.findLast((entry) => subject.test(entry) && fault.cause.test(entry))
+    // An order fits into a small packet, but the list of all orders does not.
+    for (const address of await client.resolve()) await client.request(address, 'GET')
     const lostOrders = await findLostOrders(site)
     const pauseMs = findLongestPauseMs(orders)
     return { host, recoveryMs, pauseMs, failedOrders: failures.length, lostOrders, timeline, cause }
