@@ -2,9 +2,12 @@
 import { once } from 'node:events'
 import { Agent } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
+import * as assert from 'uvu/assert'
 import { WebSocket } from 'ws'
 import { Deployment, Service } from '../../../crds/kubernetes/index.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { publicAddressOf } from '../../../crds/machine/public-address.ts'
 import { pathTo, ruleOf, send } from '../../support/ingress/objects.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
 import { buildHostMountedPod, findNodeBinary } from '../../support/pods/host-mounted-pod.ts'
@@ -70,7 +73,10 @@ export async function startIngressFleet(
     if (found.length === 3) return found.map(({ ip = '' }) => ip)
     throw new Error(await lab.kubectl('get', 'events', '--field-selector=involvedObject.kind=Ingress', '--no-headers'))
   }
-  const addresses = await until(published, { what: 'three addresses', ...SLOW })
+  const sorted = await until(published, { what: 'three addresses', ...SLOW })
+  // The machines get their addresses in any order.
+  const addresses = (await admin.list(Machine)).items.map((machine) => publicAddressOf(machine) ?? '')
+  assert.equal(addresses.toSorted(), sorted)
   await untilAnswered(addresses, 'http://unit.example/', 'unit')
   await untilAnswered(addresses, 'http://pods.example/', 'v1')
   return { lab, addresses, template }
