@@ -2,7 +2,6 @@
 
 // biome-ignore lint/style/noRestrictedImports: follows a monitor's output
 import { spawn } from 'node:child_process'
-import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
 import { type Ipv4Range, parseEnclosingRange, parseRange } from '../../crds/subnet/ipv4-range.ts'
 import { run, runToExit, toolEnv } from '../../lib/os/command.ts'
@@ -10,7 +9,7 @@ import { FLOATING_LABEL } from '../../lib/os/external-address.ts'
 import type { UsedRange } from '../../lib/os/host-networks.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { Route, Uplink } from './mesh.ts'
-import { BRIDGE, DOCKER_BRIDGE, isDockerBridge, isPodNetworkLink, WIREGUARD_DEVICE } from './names.ts'
+import { BRIDGE, isDockerBridge, isPodNetworkLink, WIREGUARD_DEVICE } from './names.ts'
 import {
   ALIAS,
   type ObservedDevice,
@@ -216,32 +215,6 @@ async function runBatch(tool: string, lines: readonly string[]): Promise<void> {
       `"${tool} ${failed[0]}" failed (${stderr.split('\n', 1)[0]}); find its lease with "kubectl get subnets"`,
     )
   throw new Error(`${tool} -force -batch - failed (${code}): ${stderr.trim()}`)
-}
-
-const FORWARDING = '/proc/sys/net/ipv4/ip_forward'
-
-export async function allowForwarding(): Promise<void> {
-  if ((await readFile(FORWARDING, 'utf8')).trim() !== '1') await writeFile(FORWARDING, '1')
-}
-
-const MTU_PROBING = '/proc/sys/net/ipv4/tcp_mtu_probing'
-
-/** Lets the host's TCP connections recover, by sending smaller segments, if a path silently drops large packets. */
-export async function enableMtuProbing(): Promise<void> {
-  if ((await readFile(MTU_PROBING, 'utf8')).trim() === '0') await writeFile(MTU_PROBING, '1')
-}
-
-const SETTINGS = '/proc/sys/net/ipv4/conf'
-
-/** Sets `route_localnet` on the pod network's links. The `guard` chain drops packets addressed directly to loopback. */
-export async function allowLoopback(isAllowed: boolean, withDocker = false): Promise<void> {
-  const isOurs = (link: string) => isPodNetworkLink(link) || (withDocker && link === DOCKER_BRIDGE)
-  const wanted = isAllowed ? '1' : '0'
-  for (const link of (await readdir(SETTINGS)).filter(isOurs)) {
-    const file = `${SETTINGS}/${link}/route_localnet`
-    const now = await readFile(file, 'utf8').catch(() => wanted) // the link has gone
-    if (now.trim() !== wanted) await writeFile(file, wanted)
-  }
 }
 
 /**

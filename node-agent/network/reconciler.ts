@@ -24,16 +24,8 @@ import { createCheckpointSaver } from './checkpoint.ts'
 import { splitRange } from './docker/settings.ts'
 import { syncAcceptRules, syncIpv6Rules } from './firewall.ts'
 import { syncFirewalld } from './firewalld.ts'
-import {
-  allowForwarding,
-  apply,
-  enableMtuProbing,
-  type Kernel,
-  observe,
-  PeerRejectedError,
-  watchKernel,
-  withIpv6,
-} from './kernel.ts'
+import { apply, type Kernel, observe, PeerRejectedError, watchKernel, withIpv6 } from './kernel.ts'
+import { allowForwarding, enableMtuProbing } from './kernel-settings.ts'
 import { acquireLease, type LeaseDeps, type LeaseReport, leaseOf, publishLease, releaseLeases } from './lease.ts'
 import {
   buildMesh,
