@@ -64,9 +64,9 @@ test('why explains where traffic to a Service fails and suggests a fix', async (
     spec: { selector: { app: 'database' }, ports: [{ port: 5432 }] },
   })
   await flotilla('apply -f -', { stdin: `${manifest('a.service', { app: 'db' })}---\n${service}` })
-  const [output, ...others] = await Promise.all(
-    ['service/db', 'svc/default/db'].map(async (word) => (await flotilla(`why ${word}`)).stdout),
-  )
+  // The two commands read the clock at different times.
+  const explain = async (word: string) => (await flotilla(`why ${word}`)).stdout.replace(/ +\d+s ago/g, ' AGE')
+  const [output, ...others] = await Promise.all(['service/db', 'svc/default/db'].map(explain))
   assert.match(
     output ?? '',
     /^service\/db has no working endpoints\n.*app=database\n.*unit\/a\.service: it has app=db, not /,
