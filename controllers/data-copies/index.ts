@@ -174,10 +174,11 @@ async function observeServer(cached: Observed, { client }: Sources, signal: Abor
     owner.kind === 'Unit'
       ? { unit: await client.get(Unit, owner.name, { signal }).catch(ignoreApiError(404)) }
       : await readClaim(cached, client, signal)
-  // A pin would strand a pod on another machine that the cache does not have yet.
-  const pods = pinVolume(cached) ? await listClaimPods(owner, client, signal) : cached.pods
+  const current = { ...cached, ...objects, copies: copiesOf(named.items, owner) }
+  // Pods are only listed before a pin, which would strand a pod on another machine that the cache does not have yet.
+  const pods = pinVolume(current) ? await listClaimPods(owner, client, signal) : cached.pods
   const transfers = (await client.list(VolumeTransfer, call)).items.filter((transfer) => affects(owner, transfer))
-  return { ...cached, ...objects, copies: copiesOf(named.items, owner), pods, transfers }
+  return { ...current, pods, transfers }
 }
 
 async function listClaimPods(
