@@ -74,7 +74,8 @@ export function findListeners(services: ServiceNetwork): Listeners {
 
 export async function startProxy(hasSystemd: boolean): Promise<void> {
   const options = { timeoutMs: LOAD_TIMEOUT_MS }
-  if (!hasSystemd) return void (await runOrThrow(findHaproxy(), ['-W', '-D', ...ARGUMENTS], options))
+  const haproxy = findHaproxy()
+  if (!hasSystemd) return void (await runOrThrow(haproxy, ['-W', '-D', ...ARGUMENTS], options))
   const unit = [`--unit=${PROXY_SERVICE}`, '--collect', ...SERVICE_PROPERTIES.map((each) => `--property=${each}`)]
   // A stopped transient unit stays loaded while another unit is ordered after it, and cannot be created again.
   const { stdout: loadState } = await run(
@@ -85,7 +86,7 @@ export async function startProxy(hasSystemd: boolean): Promise<void> {
   const { code } =
     loadState.trim() === 'loaded'
       ? await run('systemctl', ['start', PROXY_SERVICE], options)
-      : await run('systemd-run', [...unit, findHaproxy(), '-Ws', ...ARGUMENTS], options)
+      : await run('systemd-run', [...unit, haproxy, '-Ws', ...ARGUMENTS], options)
   if (code !== 0) throw new Error(`HAProxy did not start; run "journalctl -u ${PROXY_SERVICE}" on the machine`)
 }
 

@@ -55,9 +55,9 @@ export class RecentEntries {
   }
 
   #completeEviction(arrival: NewEntry, nowMs: number): void {
+    const arrived = objectKeyOf(arrival)
     for (const [key, { entry }] of this.#recent) {
-      const isSameObject = keyOf(entry, '') === keyOf(arrival, '')
-      const isWaiting = entry.reason === EVICTED && entry.type === 'Problem' && isSameObject
+      const isWaiting = entry.reason === EVICTED && entry.type === 'Problem' && objectKeyOf(entry) === arrived
       if (!isWaiting || entry.summary === describeEviction(arrival.machine)) continue
       this.#put(key, { ...entry, type: 'Failover', summary: `${entry.summary} and ${arrival.summary}` }, nowMs)
       return
@@ -89,8 +89,12 @@ export class RecentEntries {
   }
 }
 
-function keyOf({ namespaceUid, object }: NewEntry, detail: string): string {
-  return `${namespaceUid} ${formatRef(object)} ${detail}`
+function objectKeyOf({ namespaceUid, object }: NewEntry): string {
+  return `${namespaceUid} ${formatRef(object)}`
+}
+
+function keyOf(entry: NewEntry, detail: string): string {
+  return `${objectKeyOf(entry)} ${detail}`
 }
 
 /** Keeps the latest cause. */

@@ -27,7 +27,7 @@ import { readObject, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { Change } from '../objects/atomic/change.ts'
 import { asUnit, unitNameOf } from '../units/units.ts'
-import { checkExposure, NotServedError, readReach } from './expose-check.ts'
+import { checkExposure, NotServedError, type Reach, readReach } from './expose-check.ts'
 import { handleFailedCheck } from './expose-revert.ts'
 import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, type Workload, workloadTarget } from './expose-target.ts'
 import { findObject, type Routing, readRouting } from './objects.ts'
@@ -93,7 +93,7 @@ export async function expose(session: Session, word: string, options: ExposeOpti
   refuseForeignRoute(reference, checked.warnings)
   const isChecked = options.wait && !options.dryRun
   const isUpdate = checked.changes.length > 0 && findIngress(routing, namespace, name) !== undefined
-  const reachBefore = isChecked && isUpdate ? await readReach(session, name, target) : new Map()
+  const reachBefore: Reach = isChecked && isUpdate ? await readReach(session, name, target) : new Map()
   const { lines, warnings, changes } = options.dryRun ? checked : await write(session, changedUnit, objects, false)
   for (const warning of new Set(warnings)) out.note(`Warning: ${warning}`)
   const check = async (): Promise<void> => {
