@@ -1,7 +1,7 @@
 /** Describes the fleet's servers to clients. */
 import { hostname } from 'node:os'
+import type { FleetServers, ServerView } from '../lib/client/client-config.ts'
 import { findExternalAddress } from '../lib/os/external-address.ts'
-import type { FleetServers, ServerView } from '../lib/server-api/client-config.ts'
 import { withDeadline } from '../lib/time/deadline.ts'
 import type { ClientConfigSource } from './http/routes/client-config.ts'
 import type { ControlPlane } from './http/routes/control-plane.ts'

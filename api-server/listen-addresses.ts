@@ -1,6 +1,6 @@
 /** Derives the URLs, the published address and the certificate names of a server from its listen addresses. */
 import { hostname } from 'node:os'
-import { CLUSTER_NAMES } from '../crds/subnet/cluster-address.ts'
+import { CLUSTER_NAMES } from '../lib/domain/network/cluster-address.ts'
 import { bracketed } from '../lib/http/host.ts'
 import type { Address } from './address.ts'
 import { advertisedHost } from './managed-etcd/addresses.ts'

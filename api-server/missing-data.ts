@@ -24,7 +24,7 @@ export interface StoreFlags {
 
 /** In a data directory that only the memory store has used. */
 const MEMORY_ONLY = 'memory-only'
-/** manifests/install/remote/check-data-disk.sh reads it. */
+/** bin/install/files/remote/check-data-disk.sh reads it. */
 const SEPARATE_DISK = join(SERVER_RECORD_DIR, 'separate-disk')
 
 /** Throws if the server has served before, and its data is gone. Writes nothing. */

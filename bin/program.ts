@@ -2,11 +2,10 @@
 
 import type { Command } from 'commander'
 import packageFile from '../package.json' with { type: 'json' }
+import { addApply, addDelete } from './apply/commands.ts'
 import { addCaCommands } from './cli/access/authority-commands.ts'
 import { addAccessCommands } from './cli/access/commands.ts'
 import { addStoreCommands } from './cli/cluster/commands.ts'
-import { addCompletion } from './cli/completion/commands.ts'
-import { addComposeCommands } from './cli/compose/commands/index.ts'
 import { addEtcdV2Commands } from './cli/etcd-v2/commands.ts'
 import { addHistoryCommands } from './cli/history/commands.ts'
 import { addImageCommands } from './cli/images/commands.ts'
@@ -14,7 +13,7 @@ import { addIngressCommands } from './cli/ingress/commands.ts'
 import { addMachineCommands, addMachineListCommand, addMachineRemoveCommand } from './cli/machines/commands.ts'
 import { addNetworkCommands } from './cli/network/commands.ts'
 import { addNotifyCommands } from './cli/notify/commands.ts'
-import { addObjectCommands } from './cli/objects/commands.ts'
+import { addGet, addWatch } from './cli/objects/commands.ts'
 import { addSetCommands } from './cli/set/commands.ts'
 import { addStatusCommand, addVersionCommand } from './cli/status/commands.ts'
 import { addHelp } from './cli/terminal/help.ts'
@@ -23,6 +22,8 @@ import { addUnitCommands } from './cli/units/commands.ts'
 import { addUpdateCommands } from './cli/update/commands.ts'
 import { addUpgradeCommands } from './cli/upgrade/commands.ts'
 import { addVolumeCommands } from './cli/volumes/commands.ts'
+import { addCompletion } from './completion/commands.ts'
+import { addComposeCommands } from './compose/commands/index.ts'
 import { addConsoleCommand } from './console/commands.ts'
 import { addDaemonCommands } from './daemons/commands.ts'
 import { addOneshotCommands, takeBackup } from './daemons/oneshot/commands.ts'
@@ -51,7 +52,10 @@ function addAllCommands(program: Command, io: Io): void {
   addInstallCommands(program, io)
   addJoinCommand(program, io)
   addBootstrapCommand(program, io)
-  addObjectCommands(program, io)
+  addApply(program, io)
+  addGet(program, io)
+  addDelete(program, io)
+  addWatch(program, io)
   addComposeCommands(program, io)
   addHistoryCommands(program, io)
   addSetCommands(program, io)

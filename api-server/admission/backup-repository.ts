@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import { IMPORTED, VolumeBackup } from '../../crds/backup/volume-backup.ts'
-import { findBackupRefusal } from '../../lib/restic/repository.ts'
+import { findBackupRefusal } from '../../lib/domain/restic/repository.ts'
 import { findRepositoryObject } from '../backups/repository-objects.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'

@@ -1,5 +1,9 @@
 /** Keeps a client from finishing a CA rotation too early, and names the credentials that a rotation does not revoke. */
-import { hasExpired, readTokenSecret } from '../../crds/access/bootstrap-token.ts'
+
+import { Machine, Secret } from '../../crds/index.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { COMMAND_USER_AGENT } from '../../lib/client/client-config.ts'
+import { hasExpired, readTokenSecret } from '../../lib/domain/access/bootstrap-token.ts'
 import {
   CA_ROTATION_NAMESPACE,
   CA_ROTATION_SECRET,
@@ -7,11 +11,8 @@ import {
   describeLockout,
   FORCE_FINISH_ANNOTATION,
   readCaRotation,
-} from '../../crds/access/ca-rotation.ts'
-import { userOf } from '../../crds/access/user-token.ts'
-import { Machine, Secret } from '../../crds/index.ts'
-import type { ApiObject } from '../../crds/kind/kind.ts'
-import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
+} from '../../lib/domain/access/ca-rotation.ts'
+import { userOf } from '../../lib/domain/access/user-token.ts'
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'

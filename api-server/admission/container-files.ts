@@ -1,13 +1,13 @@
 /** Warns of the containers' files that stay on a machine if its workloads start elsewhere. */
 import { type Machine, Pod } from '../../crds/index.ts'
-import { abbreviateList } from '../../lib/util/text.ts'
 import {
   findUnmountedData,
   listServicesWithData,
   parseServiceKey,
   successionKey,
-} from '../../lib/workloads/container-files.ts'
-import { isActive } from '../../lib/workloads/pod-state.ts'
+} from '../../lib/domain/workloads/container-files.ts'
+import { isActive } from '../../lib/domain/workloads/pod-state.ts'
+import { abbreviateList } from '../../lib/util/text.ts'
 import type { ListVisible } from './visible-objects.ts'
 
 const MAX_NAMED = 5

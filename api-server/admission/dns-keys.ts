@@ -2,7 +2,7 @@
 import { DNS_SECRET_NAMESPACE, DNSName } from '../../crds/dns/dns-name.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
-import { parseToken, parseTsigKey } from '../../lib/acme/credentials.ts'
+import { parseToken, parseTsigKey } from '../../lib/domain/acme/credentials.ts'
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'
 import { listStored } from './visible-objects.ts'

@@ -1,13 +1,14 @@
 /** Warns of a change that lets clients without credentials in, and refuses one that would not take effect. */
-import { areLegacyClientsDenied, SETTINGS_NAMESPACE } from '../../crds/access/fleet-settings.ts'
+
 import { FLEET_V1_USER, MACHINES_GROUP } from '../../crds/access/identity.ts'
 import { ClusterRoleBinding, Namespace } from '../../crds/index.ts'
 import type { ApiObject, ObjectOf } from '../../crds/kind/kind.ts'
+import { areLegacyClientsDenied, SETTINGS_NAMESPACE } from '../../lib/domain/access/fleet-settings.ts'
 import {
   FLEET_SOCKET_REFUSAL,
   FLEET_SOCKET_WARNING,
   LEGACY_CLIENTS_WARNING,
-} from '../../lib/server-api/legacy-access.ts'
+} from '../../lib/domain/server-api/legacy-access.ts'
 import { announcedStatuses } from '../reconcilers/endpoint-reconciler.ts'
 import { type AdmissionPlugin, type AdmissionRequest, rejection } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'

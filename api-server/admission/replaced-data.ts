@@ -1,12 +1,13 @@
 /** Refuses the restore of a backup that is suddenly empty or has replaced data, unless the request accepts that. */
-import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
-import { ACCEPT_EMPTY } from '../../crds/backup/empty-backups.ts'
+
 import { isBackupOf } from '../../crds/backup/replica-backups.ts'
 import { type BackupSource, completedBackups, sourceKey, sourceOf } from '../../crds/backup/volume-backup.ts'
 import { DataCopy, VolumeBackup, VolumeTransfer } from '../../crds/index.ts'
 import { transferTarget } from '../../crds/machine/volume-transfer.ts'
-import { describeLastGood, findLastGood } from '../../lib/backups/default-backup.ts'
-import { copiesOf } from '../../lib/data-copies/copies.ts'
+import { findSetMember, setSources } from '../../lib/domain/backups/backup-set.ts'
+import { describeLastGood, findLastGood } from '../../lib/domain/backups/default-backup.ts'
+import { ACCEPT_EMPTY } from '../../lib/domain/backups/empty-backups.ts'
+import { copiesOf } from '../../lib/domain/data-copies/copies.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import { badRequest } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'

@@ -5,7 +5,7 @@ import { backupTemplateKey, backupTimeMs, IMPORTED, sourceFor } from '../../crds
 import { DataCopy, PersistentVolumeClaim, Pod, StatefulSet, VolumeBackup } from '../../crds/index.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { findReplicaMembership } from '../../crds/kubernetes/replicated-claims.ts'
-import { listBackupCandidates } from '../../lib/backups/choose-replica.ts'
+import { listBackupCandidates } from '../../lib/domain/backups/choose-replica.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'
 import { listStored } from './visible-objects.ts'

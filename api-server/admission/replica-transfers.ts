@@ -26,8 +26,8 @@ import {
   memberPodName,
 } from '../../crds/kubernetes/replicated-claims.ts'
 import { listSwitchedTogether, transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
-import { copiesOf, findCurrent, isAvailable, isLost } from '../../lib/data-copies/copies.ts'
-import { isPodAvailable } from '../../lib/workloads/pod-state.ts'
+import { copiesOf, findCurrent, isAvailable, isLost } from '../../lib/domain/data-copies/copies.ts'
+import { isPodAvailable } from '../../lib/domain/workloads/pod-state.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
 import { badRequest } from '../registry/errors.ts'

@@ -1,15 +1,15 @@
 /** Protects the managed etcd when a client removes or deletes the Machine of a server. */
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { Machine } from '../../crds/index.ts'
-import { activeRequest } from '../../crds/machine/drain-request.ts'
-import type { MemberReport } from '../../lib/server-api/control-plane.ts'
+import { activeRequest } from '../../lib/domain/machines/drain-request.ts'
+import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
 import {
   checkServerRemoval,
   describeLostTolerance,
   displayName,
   findHostedMembers,
   isVoter,
-} from '../../lib/server-api/membership.ts'
+} from '../../lib/domain/server-api/membership.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'

@@ -6,7 +6,7 @@ import type { ApiObject } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
 import { Deployment, StatefulSet } from '../../crds/kubernetes/index.ts'
-import { listWritableClaims } from '../../lib/workloads/writable-claims.ts'
+import { listWritableClaims } from '../../lib/domain/workloads/writable-claims.ts'
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 
 const ALLOW_MULTIPLE_WRITERS = 'flotilla.dev/allow-multiple-writers'

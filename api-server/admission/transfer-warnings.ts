@@ -1,6 +1,5 @@
 /** Warns of a restore from a doubtful or outdated backup, and of the replicas that a transfer stops or cannot stop. */
 
-import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
 import { type BackupSource, completedBackups, sourceKey, sourceOf } from '../../crds/backup/volume-backup.ts'
 import {
   DataCopy,
@@ -12,11 +11,18 @@ import {
   VolumeTransfer,
 } from '../../crds/index.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
-import { describeMissingData, listCaptureRisks } from '../../lib/backups/restore-risks.ts'
-import { describeRestoredToo, listBoundNames } from '../../lib/backups/unnamed-claims.ts'
-import { type Copy, copiesOf, findNewerCopy, formatRevertCommand, ownerKey } from '../../lib/data-copies/copies.ts'
-import { describeSecondWriter, findUnfencedCopy } from '../../lib/data-copies/second-writer.ts'
-import { listClaimReplicas, listUnitReplicas, type Replica } from '../../lib/workloads/volume-replicas.ts'
+import { findSetMember, setSources } from '../../lib/domain/backups/backup-set.ts'
+import { describeMissingData, listCaptureRisks } from '../../lib/domain/backups/restore-risks.ts'
+import { describeRestoredToo, listBoundNames } from '../../lib/domain/backups/unnamed-claims.ts'
+import {
+  type Copy,
+  copiesOf,
+  findNewerCopy,
+  formatRevertCommand,
+  ownerKey,
+} from '../../lib/domain/data-copies/copies.ts'
+import { describeSecondWriter, findUnfencedCopy } from '../../lib/domain/data-copies/second-writer.ts'
+import { listClaimReplicas, listUnitReplicas, type Replica } from '../../lib/domain/workloads/volume-replicas.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { PluginContext } from './dynamic/context.ts'

@@ -2,7 +2,7 @@
 
 import { Service, Unit } from '../../crds/index.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
-import { describeLostPorts } from '../../lib/workloads/unit-ports.ts'
+import { describeLostPorts } from '../../lib/domain/workloads/unit-ports.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'

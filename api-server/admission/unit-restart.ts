@@ -1,7 +1,7 @@
 /** Refuses `units/NAME/action?do=restart` for a stopped unit, which would run it while its spec says otherwise. */
 import { Unit } from '../../crds/unit/unit.ts'
 import { isParent, parentName } from '../../crds/unit/unit-set.ts'
-import { findRestartRefusal } from '../../lib/workloads/unit-restart.ts'
+import { findRestartRefusal } from '../../lib/domain/workloads/unit-restart.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import { conflict } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'

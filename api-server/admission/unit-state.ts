@@ -1,10 +1,10 @@
 /** Refuses to bind a Unit away from the state that it must stay with, and warns of a Unit that may leave its state. */
 import { isDeepStrictEqual } from 'node:util'
-import { overlaps, STATE_ROOT, stateDirectories, staysWithState } from '../../crds/backup/state-directories.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner, parentUid } from '../../crds/unit/unit-set.ts'
-import { mayLeaveState } from '../../lib/workloads/unit-failover.ts'
+import { overlaps, STATE_ROOT, stateDirectories, staysWithState } from '../../lib/domain/backups/state-directories.ts'
+import { mayLeaveState } from '../../lib/domain/workloads/unit-failover.ts'
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 
 const FAILOVER_WARNING =

@@ -1,11 +1,12 @@
 /** The API warnings about the access that a user gains, loses or may keep. */
-import { readTokenSecret, TOKEN_NAMESPACE, TOKEN_TYPE } from '../../crds/access/bootstrap-token.ts'
+
 import { AUTHENTICATED_GROUP, type TokenHolder } from '../../crds/access/identity.ts'
-import { creatorOf, USER_TOKEN_TYPE, userBindingName, userOf } from '../../crds/access/user-token.ts'
 import { Namespace, Secret, ServiceAccount, Unit } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import { ENFORCE_LABEL } from '../../crds/kubernetes/pod-security.ts'
-import { missingRules } from '../../lib/rbac/policy.ts'
+import { readTokenSecret, TOKEN_NAMESPACE, TOKEN_TYPE } from '../../lib/domain/access/bootstrap-token.ts'
+import { creatorOf, USER_TOKEN_TYPE, userBindingName, userOf } from '../../lib/domain/access/user-token.ts'
+import { missingRules } from '../../lib/domain/rbac/policy.ts'
+import { ENFORCE_LABEL } from '../../lib/domain/workloads/pod-security.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import type { ResourceAttributes } from '../auth/authorize.ts'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'

@@ -13,8 +13,8 @@ import {
   readVxlanSources,
   requestedBackend,
   VXLAN_SOURCES_ANNOTATION,
-} from '../../crds/subnet/backend.ts'
-import { holderOf } from '../../crds/subnet/wireguard.ts'
+} from '../../lib/domain/network/backend.ts'
+import { holderOf } from '../../lib/domain/network/wireguard.ts'
 import {
   describeBlocker,
   describeWait,
@@ -23,7 +23,7 @@ import {
   findHostsWithoutSupport,
   hasProblem,
   switchesAtOnce,
-} from '../../lib/network/wireguard-switch.ts'
+} from '../../lib/domain/network/wireguard-switch.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { type AdmissionPlugin, type AdmissionRequest, rejection } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'

@@ -4,9 +4,9 @@
  * deleting any of them revokes the token.
  */
 import { createHash, createPublicKey, type JsonWebKey, type KeyObject, randomUUID } from 'node:crypto'
-import { TOKEN_NAMESPACE } from '../../crds/access/bootstrap-token.ts'
 import { AUTHENTICATED_GROUP, type Credential, type Identity, type TokenHolder } from '../../crds/access/identity.ts'
-import { serviceAccountGroups } from '../../lib/rbac/policy.ts'
+import { TOKEN_NAMESPACE } from '../../lib/domain/access/bootstrap-token.ts'
+import { serviceAccountGroups } from '../../lib/domain/rbac/policy.ts'
 import { InvalidTokenError } from './bearer.ts'
 import { TokenCache } from './token-cache.ts'
 

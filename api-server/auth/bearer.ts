@@ -1,5 +1,7 @@
 /** Authenticates join tokens and user tokens, which are stored in Secrets. */
 
+import { AUTHENTICATED_GROUP, type Credential } from '../../crds/access/identity.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
 import {
   BOOTSTRAPPERS_GROUP,
   hasExpired,
@@ -7,10 +9,8 @@ import {
   readTokenSecret,
   TOKEN_NAMESPACE,
   tokenSecretName,
-} from '../../crds/access/bootstrap-token.ts'
-import { AUTHENTICATED_GROUP, type Credential } from '../../crds/access/identity.ts'
-import { parseUserToken, userOf, userTokenName } from '../../crds/access/user-token.ts'
-import type { ApiObject } from '../../crds/kind/kind.ts'
+} from '../../lib/domain/access/bootstrap-token.ts'
+import { parseUserToken, userOf, userTokenName } from '../../lib/domain/access/user-token.ts'
 import { checkClock } from '../../lib/time/clock.ts'
 
 export interface BearerDeps {

@@ -4,8 +4,8 @@
  */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
-import { parseToken } from '../../crds/access/bootstrap-token.ts'
-import { parseUserToken } from '../../crds/access/user-token.ts'
+import { parseToken } from '../../lib/domain/access/bootstrap-token.ts'
+import { parseUserToken } from '../../lib/domain/access/user-token.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
 import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
 import { bearerToken } from './bearer.ts'

@@ -6,7 +6,6 @@
  * another.
  */
 
-import { BOOTSTRAPPERS_GROUP } from '../../crds/access/bootstrap-token.ts'
 import {
   API_SERVER_USER,
   CONTROLLERS_USER,
@@ -16,10 +15,11 @@ import {
 } from '../../crds/access/identity.ts'
 import { UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { IMAGE_ARCHIVE } from '../../crds/image/loaded-image.ts'
-import { IMAGE_RECOVERY } from '../../crds/image/recovery.ts'
 import { TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
-import { UPGRADE_BACKUP_PATH } from '../../lib/server-api/backup.ts'
-import { MEMBERS_PATH } from '../../lib/server-api/control-plane.ts'
+import { BOOTSTRAPPERS_GROUP } from '../../lib/domain/access/bootstrap-token.ts'
+import { IMAGE_RECOVERY } from '../../lib/domain/images/recovery.ts'
+import { UPGRADE_BACKUP_PATH } from '../../lib/domain/server-api/backup.ts'
+import { MEMBERS_PATH } from '../../lib/domain/server-api/control-plane.ts'
 
 /** A check that needs the object; see `meetsCondition`. */
 export type Condition =

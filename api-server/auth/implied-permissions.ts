@@ -2,7 +2,7 @@
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
-import { MEMBERS_PATH } from '../../lib/server-api/control-plane.ts'
+import { MEMBERS_PATH } from '../../lib/domain/server-api/control-plane.ts'
 import type { Allowed, Attributes, PathAttributes, ResourceAttributes } from './authorize.ts'
 
 type IsGranted = (attributes: Attributes) => boolean

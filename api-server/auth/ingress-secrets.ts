@@ -1,6 +1,6 @@
 /** Every machine runs the ingress proxy, and so can read the TLS and basic-auth Secrets of the Ingresses that it serves. */
-import type { Ingress, IngressClass } from '../../lib/ingress/class.ts'
-import { planIngresses, secretsOf } from '../../lib/ingress/plan.ts'
+import type { Ingress, IngressClass } from '../../lib/domain/ingress/class.ts'
+import { planIngresses, secretsOf } from '../../lib/domain/ingress/plan.ts'
 
 export class IngressSecrets {
   readonly #ingresses = new Map<string, Ingress>()

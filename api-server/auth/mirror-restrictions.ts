@@ -4,8 +4,8 @@
  */
 
 import { recordsAt } from '../../crds/kind/record.ts'
-import { podSources } from '../../crds/kubernetes/pod/sources.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
+import { podSources } from '../../lib/domain/workloads/pod-sources.ts'
 
 /** The fields of a Pod or Unit that the checks read. */
 interface Subject {

@@ -1,7 +1,7 @@
 /** The tunnels that agents have opened to this server, and the choice between a tunnel and a direct connection. */
 import { type ClientHttp2Session, connect } from 'node:http2'
 import type { Duplex } from 'node:stream'
-import { asConnection, REVERSE_TUNNEL_PROTOCOL, startSession } from '../../lib/agent-api/reverse-tunnel.ts'
+import { asConnection, REVERSE_TUNNEL_PROTOCOL, startSession } from '../../lib/domain/agent-api/reverse-tunnel.ts'
 import { StatusError, unavailable } from '../registry/errors.ts'
 
 const AUTHORITY = 'agent'

@@ -2,7 +2,7 @@
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import type { UpgradeBackup } from '../../crds/upgrade/upgrade.ts'
-import { UPGRADE_BACKUP_TIMEOUT_MS } from '../../lib/server-api/backup.ts'
+import { UPGRADE_BACKUP_TIMEOUT_MS } from '../../lib/domain/server-api/backup.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { BackupDirectory, ensureServerId } from './directory.ts'
 import { ensureFleetKey } from './fleet-key.ts'

@@ -2,9 +2,9 @@
  * The steps that replace the fleet's backup key. Each can be repeated, and their order keeps the newest server backup
  * restorable: store the new key, add its password, make it current, upload a backup, and remove the old passwords.
  */
-import { addPassword, opensWith, removePassword } from '../../lib/restic/passwords.ts'
-import { type Repository, withKey } from '../../lib/restic/repository.ts'
-import { ResticError, restic } from '../../lib/restic/run.ts'
+import { addPassword, opensWith, removePassword } from '../../lib/domain/restic/passwords.ts'
+import { type Repository, withKey } from '../../lib/domain/restic/repository.ts'
+import { ResticError, restic } from '../../lib/domain/restic/run.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { type FleetKeyDeps, generateKey, readFleetKeys, updateFleetKeys } from './fleet-key.ts'
 import { readKeyFile } from './key-files.ts'

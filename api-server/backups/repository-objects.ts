@@ -2,7 +2,7 @@
 import { BackupRepository, REPOSITORY_NAME, REPOSITORY_SECRET } from '../../crds/backup/backup-repository.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
-import { encodeCredentials, parseRepository, type Repository } from '../../lib/restic/repository.ts'
+import { encodeCredentials, parseRepository, type Repository } from '../../lib/domain/restic/repository.ts'
 import { objectOf } from '../registry/entry.ts'
 import { mergePatch } from '../registry/patch/merge.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'

@@ -3,7 +3,7 @@ import { DNSName } from '../../crds/dns/dns-name.ts'
 import { Pod, Subnet, Unit, VolumeTransfer } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { NotificationReceiver } from '../../crds/notification/receiver.ts'
-import type { Assessment } from '../../lib/diagnosis/report.ts'
+import type { Assessment } from '../../lib/domain/diagnosis/report.ts'
 import { isSingletonDown } from './health/availability.ts'
 import {
   assessDeletion,

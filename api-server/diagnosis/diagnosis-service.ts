@@ -10,9 +10,9 @@ import {
   type Notice,
   type ObjectQuery,
   type ObjectReport,
-} from '../../lib/diagnosis/report.ts'
-import type { Condition, MemberReport } from '../../lib/server-api/control-plane.ts'
-import { displayName, isVoter } from '../../lib/server-api/membership.ts'
+} from '../../lib/domain/diagnosis/report.ts'
+import type { Condition, MemberReport } from '../../lib/domain/server-api/control-plane.ts'
+import { displayName, isVoter } from '../../lib/domain/server-api/membership.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { formatBytes } from '../../lib/util/quantities.ts'

@@ -18,9 +18,9 @@ import {
   type FleetReport,
   type Notice,
   type Problem,
-} from '../../lib/diagnosis/report.ts'
-import type { Ingress } from '../../lib/ingress/class.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+} from '../../lib/domain/diagnosis/report.ts'
+import type { Ingress } from '../../lib/domain/ingress/class.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { assess, CHECKED_KINDS } from './assess.ts'
 import { findPlainTextWarning } from './explain/pod-network.ts'
 import { findAdvanceWarnings, findMachineNotices } from './health/advance-warnings.ts'

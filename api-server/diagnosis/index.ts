@@ -3,7 +3,7 @@
  * writes nothing. `flotilla status`, `flotilla why`, the console and the `flotilla_problems` metric all use it.
  */
 
-import { type Assessment, CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
+import { type Assessment, CONTROL_PLANE, type ObjectRef } from '../../lib/domain/diagnosis/report.ts'
 import { assess } from './assess.ts'
 import { reportFleet } from './fleet-report.ts'
 import { explainAdvanceWarnings } from './health/advance-warnings.ts'

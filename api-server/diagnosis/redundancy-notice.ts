@@ -1,7 +1,7 @@
 /** The notice that a fleet of several machines cannot lose one. It needs a simulation, whose result is cached. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Machine } from '../../crds/index.ts'
-import type { Notice } from '../../lib/diagnosis/report.ts'
+import type { Notice } from '../../lib/domain/diagnosis/report.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 
 interface NoticeSource {

@@ -1,7 +1,7 @@
 /** What the diagnosis needs from its host: the API server, or the CLI when the server predates the diagnosis API. */
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import type { Cause, FleetReport, Notice, ObjectQuery, ObjectReport } from '../../lib/diagnosis/report.ts'
-import type { ServerStatus } from '../../lib/server-api/server-status.ts'
+import type { Cause, FleetReport, Notice, ObjectQuery, ObjectReport } from '../../lib/domain/diagnosis/report.ts'
+import type { ServerStatus } from '../../lib/domain/server-api/server-status.ts'
 import type { Arrival } from '../registry/heartbeat-times.ts'
 
 /** A handle to one version of an object. */

@@ -3,7 +3,7 @@
 import { EVENT_NAMESPACE, MACHINE_LEASES } from '../../crds/group.ts'
 import { Event, Lease, Namespace } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import type { ObjectQuery, ObjectRef } from '../../lib/diagnosis/report.ts'
+import type { ObjectQuery, ObjectRef } from '../../lib/domain/diagnosis/report.ts'
 import type { Arrival } from '../registry/heartbeat-times.ts'
 import { byHealthPrecheck, byWarningTarget, labelGroups, NO_NAMESPACE } from './indexers.ts'
 import { forEachYielding, type Indexer, type Indexes, type ObjectIndex } from './object-index.ts'

@@ -5,7 +5,7 @@ import { buildUnschedulableCondition } from '../../controllers/scheduler/conditi
 import { POD_PREFIX } from '../../controllers/scheduler/rules/rule.ts'
 import type { Diagnosis } from '../../controllers/scheduler/simulate.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { NEVER_RESTARTED_TYPES, restartHash } from '../../lib/workloads/unit-hash.ts'
+import { NEVER_RESTARTED_TYPES, restartHash } from '../../lib/domain/workloads/unit-hash.ts'
 import type { Placement } from './simulator.ts'
 
 /** A unit, or a pod as the scheduler sees it, before and after the write. */

@@ -12,8 +12,8 @@ import { plan as planJob } from '../../controllers/workloads/job/plan.ts'
 import { type Job, Machine, type Pod } from '../../crds/index.ts'
 import { DRAIN_TAINT } from '../../crds/machine/drain.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
-import { classifyPods, podName } from '../../lib/workloads/draining-pods.ts'
-import { controllerKind } from '../../lib/workloads/owner-references.ts'
+import { classifyPods, podName } from '../../lib/domain/workloads/draining-pods.ts'
+import { controllerKind } from '../../lib/domain/workloads/owner-references.ts'
 
 /** Longer than any finite toleration and any rate limit. */
 const EVENTUALLY_MS = 2 ** 45

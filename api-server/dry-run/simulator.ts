@@ -16,7 +16,7 @@ import type { Storage } from '../../controllers/scheduler/volume-claims.ts'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
-import { controllerUid } from '../../lib/workloads/owner-references.ts'
+import { controllerUid } from '../../lib/domain/workloads/owner-references.ts'
 import type { Stored, StoreView } from './predictor.ts'
 import { Trial } from './trial.ts'
 

@@ -3,8 +3,8 @@ import { workloadKey } from '../../controllers/drain/last-replica.ts'
 import { canStartFirst } from '../../controllers/drain/start-first.ts'
 import type { ApiObject, Kind, RelatedObjects } from '../../crds/kind/kind.ts'
 import { PersistentVolumeClaim, Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
-import { budgetSelects } from '../../lib/workloads/disruption.ts'
-import { isReplica } from '../../lib/workloads/replacement.ts'
+import { budgetSelects } from '../../lib/domain/workloads/disruption.ts'
+import { isReplica } from '../../lib/domain/workloads/replacement.ts'
 
 const TEMPLATE_HASH = 'pod-template-hash'
 

@@ -3,8 +3,8 @@ import { isWorkloadAvailable, type SimulatedFleet, type Workload } from '../../c
 import { Endpoints, Job, Machine, Pod, Service, StatefulSet, Unit } from '../../crds/index.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { type ClaimName, findReplicaMembership } from '../../crds/kubernetes/replicated-claims.ts'
-import { judgeReplicas } from '../../lib/workloads/availability.ts'
-import { listOtherMembers } from '../../lib/workloads/other-members.ts'
+import { judgeReplicas } from '../../lib/domain/workloads/availability.ts'
+import { listOtherMembers } from '../../lib/domain/workloads/other-members.ts'
 
 export interface Survival {
   /** False if the application would be down, or might lack a shard. */

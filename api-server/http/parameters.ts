@@ -2,7 +2,7 @@
 
 import type { Kind } from '../../crds/kind/kind.ts'
 import { isRecord } from '../../crds/kind/record.ts'
-import { CHECK_REVERT } from '../../lib/history/api.ts'
+import { CHECK_REVERT } from '../../lib/client/history.ts'
 import { isTrue } from '../../lib/http/query.ts'
 import { memoize } from '../../lib/util/memoize.ts'
 import type { Propagation } from '../registry/deletion.ts'

@@ -7,11 +7,19 @@
 import { randomUUID } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
 import { shortImageId } from '../../crds/image/reference.ts'
+import { computeDigest, OMITTED_LAYER } from '../../lib/domain/images/archive.ts'
+import { computeChainIds } from '../../lib/domain/images/layer-offer.ts'
+import {
+  END_OF_ARCHIVE,
+  MIN_FILE_BYTES,
+  packFile,
+  peek,
+  readTar,
+  tarHeader,
+  tarPadding,
+} from '../../lib/domain/images/tar.ts'
+import { ImageRestrictionError, type LoadRequest } from '../../lib/domain/server-api/namespace-images.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
-import { computeDigest, OMITTED_LAYER } from '../../lib/images/archive.ts'
-import { computeChainIds } from '../../lib/images/layer-offer.ts'
-import { END_OF_ARCHIVE, MIN_FILE_BYTES, packFile, peek, readTar, tarHeader, tarPadding } from '../../lib/images/tar.ts'
-import { ImageRestrictionError, type LoadRequest } from '../../lib/server-api/namespace-images.ts'
 import type { UploadPlan } from './base-layers.ts'
 import { addOwner, ImageConfig } from './config.ts'
 import { detectLayerFormat, measureLayer } from './layer.ts'

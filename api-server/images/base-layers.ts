@@ -1,8 +1,8 @@
 /** Finds the layers that a namespace may omit from an upload, and the machines that have them. */
 import { hasAgentFeature, IMAGE_LAYERS } from '../../crds/machine/agent-features.ts'
-import { IMAGE_LOAD_PATH } from '../../lib/agent-api/images.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { keyedLimiter } from '../../lib/async/limiter.ts'
+import { IMAGE_LOAD_PATH } from '../../lib/domain/agent-api/images.ts'
 import {
   LAYER_OFFER,
   type LayerOffer,
@@ -10,8 +10,8 @@ import {
   type MachineLayerOffer,
   MISSING_LAYERS,
   offerLayers,
-} from '../../lib/images/layer-offer.ts'
-import type { LoadRequest, MachineProblem } from '../../lib/server-api/namespace-images.ts'
+} from '../../lib/domain/images/layer-offer.ts'
+import type { LoadRequest, MachineProblem } from '../../lib/domain/server-api/namespace-images.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { Registry } from '../registry/registry.ts'

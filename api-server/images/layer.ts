@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
-import { BLOCK_BYTES, MIN_FILE_BYTES, peek, readTar } from '../../lib/images/tar.ts'
-import { ImageRestrictionError } from '../../lib/server-api/namespace-images.ts'
+import { BLOCK_BYTES, MIN_FILE_BYTES, peek, readTar } from '../../lib/domain/images/tar.ts'
+import { ImageRestrictionError } from '../../lib/domain/server-api/namespace-images.ts'
 
 export interface MeasuredLayer {
   /** The digest of the uncompressed layer, by which a configuration names it. */

@@ -1,10 +1,10 @@
 /** The bounds on the images of a namespace, and the choice of old builds that make room for new ones. Pure. */
 import type { LoadedImage, LoadedImageSpec } from '../../crds/image/loaded-image.ts'
-import { isRecovered } from '../../crds/image/recovery.ts'
 import { isComposeBuild, splitReference } from '../../crds/image/reference.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
-import { findImageUsers, type ImageUser } from '../../lib/images/usage.ts'
-import { ImageRestrictionError } from '../../lib/server-api/namespace-images.ts'
+import { isRecovered } from '../../lib/domain/images/recovery.ts'
+import { findImageUsers, type ImageUser } from '../../lib/domain/images/usage.ts'
+import { ImageRestrictionError } from '../../lib/domain/server-api/namespace-images.ts'
 import { formatBytes } from '../../lib/util/quantities.ts'
 
 export interface ImageLimits {

@@ -1,9 +1,9 @@
 /** Lets one load per namespace run at a time, on all servers, so that concurrent loads cannot exceed its limits. */
 import { randomUUID } from 'node:crypto'
-import { SETTINGS_NAMESPACE } from '../../crds/access/fleet-settings.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { Lease } from '../../crds/kubernetes/lease.ts'
+import { SETTINGS_NAMESPACE } from '../../lib/domain/access/fleet-settings.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'

@@ -1,7 +1,7 @@
 /** Answers a client's offer: an image that the namespace may already run gets another name instead of an upload. */
 import { DEFAULT_COPIES, LoadedImage, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
-import { canSendImage } from '../../lib/images/holders.ts'
-import type { ImageOffer, OfferResult } from '../../lib/server-api/namespace-images.ts'
+import { canSendImage } from '../../lib/domain/images/holders.ts'
+import type { ImageOffer, OfferResult } from '../../lib/domain/server-api/namespace-images.ts'
 import { deleteLoadedImages, listLoadedImages, matchesImageId, writeLoadedImage } from '../registry/loaded-images.ts'
 import { requireNamespace } from '../registry/namespaces.ts'
 import type { Registry } from '../registry/registry.ts'

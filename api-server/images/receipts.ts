@@ -1,6 +1,6 @@
 /** Signs LoadedImages, so that a machine can return one to a restored server, but cannot invent or change one. */
 import { createHmac, type KeyObject, timingSafeEqual } from 'node:crypto'
-import { type ImageRecord, loadRevision, RECEIPT, toImageRecord } from '../../crds/image/recovery.ts'
+import { type ImageRecord, loadRevision, RECEIPT, toImageRecord } from '../../lib/domain/images/recovery.ts'
 import { derivedBytes } from '../../lib/pki/derived-key.ts'
 
 const PURPOSE = 'flotilla image receipts'

@@ -4,6 +4,8 @@ import { PassThrough } from 'node:stream'
 import type WebSocket from 'ws'
 import { DEFAULT_COPIES } from '../../crds/image/loaded-image.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { drained } from '../../lib/async/drained.ts'
+import { captureOutput } from '../../lib/client/exec.ts'
 import {
   attachImageSession,
   COPY_IMAGE,
@@ -11,14 +13,12 @@ import {
   LOAD_NAMESPACE,
   PARTIAL_LOAD,
   RECORDED_LOAD,
-} from '../../lib/agent-api/images.ts'
-import { drained } from '../../lib/async/drained.ts'
-import { captureOutput } from '../../lib/client/exec.ts'
-import { canReceiveCopy, canRun, isLastingHolder, lacksDocker } from '../../lib/images/holders.ts'
-import { MISSING_LAYERS } from '../../lib/images/layer-offer.ts'
-import type { MachineProblem } from '../../lib/server-api/namespace-images.ts'
+} from '../../lib/domain/agent-api/images.ts'
+import { canReceiveCopy, canRun, isLastingHolder, lacksDocker } from '../../lib/domain/images/holders.ts'
+import { MISSING_LAYERS } from '../../lib/domain/images/layer-offer.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
+import type { MachineProblem } from '../../lib/domain/server-api/namespace-images.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 
 export type OpenAgentSocket = (machine: string, path: string, signal: AbortSignal) => Promise<WebSocket>
 

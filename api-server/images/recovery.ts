@@ -1,14 +1,15 @@
 /** Decides which LoadedImages a restored server takes back from the machines. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { LoadedImage } from '../../crds/image/loaded-image.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import {
   findRestoreOfRevision,
   RESTORES,
   RESTORES_NAMESPACE,
   type Restore,
   readRestores,
-} from '../../crds/backup/server-restores.ts'
-import { LoadedImage } from '../../crds/image/loaded-image.ts'
+} from '../../lib/domain/backups/server-restores.ts'
 import {
   IMAGE_RECOVERY,
   type ImageRecord,
@@ -16,8 +17,7 @@ import {
   RECOVERED,
   toImageRecord,
   toNameHash,
-} from '../../crds/image/recovery.ts'
-import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+} from '../../lib/domain/images/recovery.ts'
 import { objectOf } from '../registry/entry.ts'
 import { StatusError } from '../registry/errors.ts'
 import { listLoadedImages } from '../registry/loaded-images.ts'

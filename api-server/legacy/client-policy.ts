@@ -1,6 +1,7 @@
 /** Whether the legacy APIs serve clients that have no credentials of their own. */
-import { areLegacyClientsDenied, SETTINGS_NAMESPACE } from '../../crds/access/fleet-settings.ts'
+
 import { Namespace } from '../../crds/index.ts'
+import { areLegacyClientsDenied, SETTINGS_NAMESPACE } from '../../lib/domain/access/fleet-settings.ts'
 import { objectOf } from '../registry/entry.ts'
 import { namespaceLocation } from '../registry/namespaces.ts'
 import type { Registry } from '../registry/registry.ts'

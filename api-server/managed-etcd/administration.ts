@@ -3,9 +3,14 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { limiter } from '../../lib/async/limiter.ts'
-import { hostOfMemberName } from '../../lib/diagnosis/report.ts'
-import type { Condition, MemberReport } from '../../lib/server-api/control-plane.ts'
-import { checkMemberRemoval, countTolerableFailures, displayName, isVoter } from '../../lib/server-api/membership.ts'
+import { hostOfMemberName } from '../../lib/domain/diagnosis/report.ts'
+import type { Condition, MemberReport } from '../../lib/domain/server-api/control-plane.ts'
+import {
+  checkMemberRemoval,
+  countTolerableFailures,
+  displayName,
+  isVoter,
+} from '../../lib/domain/server-api/membership.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { StatusError } from '../registry/errors.ts'

@@ -7,6 +7,7 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { join } from 'node:path'
+import type { ControlPlaneCredentials } from '../../lib/domain/server-api/control-plane.ts'
 import {
   type KeyPair,
   keyHash,
@@ -18,7 +19,6 @@ import {
   writeCertificate,
   writeKey,
 } from '../../lib/pki/certificates.ts'
-import type { ControlPlaneCredentials } from '../../lib/server-api/control-plane.ts'
 import { OLD_CA_NAME } from '../pki/authorities.ts'
 import type { ClientRequest, Pki } from '../pki/files.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'

@@ -1,7 +1,7 @@
 /** Decides from the members' hashes whose data is damaged. Pure. */
-import { hostOfMemberName } from '../../lib/diagnosis/report.ts'
-import type { Condition } from '../../lib/server-api/control-plane.ts'
-import { quorumSize } from '../../lib/server-api/membership.ts'
+import { hostOfMemberName } from '../../lib/domain/diagnosis/report.ts'
+import type { Condition } from '../../lib/domain/server-api/control-plane.ts'
+import { quorumSize } from '../../lib/domain/server-api/membership.ts'
 import type { KeyspaceHash } from '../store/etcd/member-reader.ts'
 
 export interface Sample {

@@ -1,8 +1,8 @@
 /** What happens to the cluster if this host's member stops for good. Changes nothing, so it is safe on a cloned disk. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { MemberReport } from '../../lib/server-api/control-plane.ts'
-import { countTolerableFailures, isVoter, type MemberHealth } from '../../lib/server-api/membership.ts'
+import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
+import { countTolerableFailures, isVoter, type MemberHealth } from '../../lib/domain/server-api/membership.ts'
 import { createEtcdAdmin } from './administration.ts'
 import { readClientTls } from './certificates.ts'
 import { type MemberFile, openEtcdDataDir, readMemberFile } from './member.ts'

@@ -4,7 +4,7 @@
  */
 
 import { setMaxListeners } from 'node:events'
-import type { MemberReport } from '../../lib/server-api/control-plane.ts'
+import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
 import type { ControlPlane } from '../http/routes/control-plane.ts'
 import type { RotationParticipants } from '../pki/ca-rotation.ts'
 import type { Pki } from '../pki/files.ts'

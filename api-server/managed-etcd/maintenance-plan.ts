@@ -1,7 +1,7 @@
 /** Decides when the local etcd member needs maintenance, and whether the cluster can spare it. Pure. */
 
-import type { MemberReport } from '../../lib/server-api/control-plane.ts'
-import { isVoter } from '../../lib/server-api/membership.ts'
+import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
+import { isVoter } from '../../lib/domain/server-api/membership.ts'
 
 export interface DatabaseSize {
   readonly dbBytes: number

@@ -4,12 +4,12 @@
  */
 import { statfs } from 'node:fs/promises'
 import type { Logger } from 'pino'
-import { CA_ROTATION_NAMESPACE, CA_ROTATION_SECRET } from '../../crds/access/ca-rotation.ts'
 import { Secret } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { runLoop } from '../../lib/controller/loop.ts'
-import type { MemberReport } from '../../lib/server-api/control-plane.ts'
+import { CA_ROTATION_NAMESPACE, CA_ROTATION_SECRET } from '../../lib/domain/access/ca-rotation.ts'
+import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createMaintenanceLock } from './maintenance-lock.ts'
 import {

@@ -1,6 +1,6 @@
 /** Reduces a report to one finding per root cause. Pure. */
 
-import { listNames, rankByUrgency } from '../../lib/diagnosis/availability.ts'
+import { listNames, rankByUrgency } from '../../lib/domain/diagnosis/availability.ts'
 import {
   type Cause,
   CONTROL_PLANE,
@@ -9,7 +9,7 @@ import {
   formatRef,
   type ObjectRef,
   type Problem,
-} from '../../lib/diagnosis/report.ts'
+} from '../../lib/domain/diagnosis/report.ts'
 
 /** `others` are the top-level objects that fail for the same cause. */
 export type Finding = Problem & { readonly others: Problem[] }

@@ -3,7 +3,7 @@
  * that has taken over does not know of it.
  */
 import type { Logger } from 'pino'
-import { isStoreOutage } from '../../lib/diagnosis/report.ts'
+import { isStoreOutage } from '../../lib/domain/diagnosis/report.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { describeResolution, type Message } from './message.ts'

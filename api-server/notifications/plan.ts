@@ -1,6 +1,6 @@
 /** Decides which problems, resolutions and update results a receiver is due. Pure. */
 import type { UpdatePolicy } from '../../crds/index.ts'
-import { formatRef } from '../../lib/diagnosis/report.ts'
+import { formatRef } from '../../lib/domain/diagnosis/report.ts'
 import { type Finding, isInfrastructure, type Observation } from './findings.ts'
 import { type Message, UPDATE_RESULTS } from './message.ts'
 import type { Baseline } from './repeats.ts'

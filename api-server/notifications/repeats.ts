@@ -1,5 +1,5 @@
 /** Decides when an open problem is sent again. It never compares texts, which contain counters and ages. Pure. */
-import type { Cause } from '../../lib/diagnosis/report.ts'
+import type { Cause } from '../../lib/domain/diagnosis/report.ts'
 import { type Finding, isInfrastructure, listDown } from './findings.ts'
 
 export type RepeatReason = 'worse' | 'new-cause' | 'reminder'

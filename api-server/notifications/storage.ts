@@ -1,6 +1,6 @@
 /** The notifier's access to objects, history and logs, without a round trip through the API. */
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import { REVISIONS } from '../../lib/history/api.ts'
+import { REVISIONS } from '../../lib/client/history.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { parseResourcePath, type ResourceRequest } from '../http/request.ts'

@@ -1,6 +1,6 @@
 /** Messages that list many objects: the weekly summary, and the daily reminder of many problems. */
-import { availabilityOf, sortByUrgency } from '../../lib/diagnosis/availability.ts'
-import { type FleetReport, formatRef, type Notice, type Problem } from '../../lib/diagnosis/report.ts'
+import { availabilityOf, sortByUrgency } from '../../lib/domain/diagnosis/availability.ts'
+import { type FleetReport, formatRef, type Notice, type Problem } from '../../lib/domain/diagnosis/report.ts'
 import { createMessage, type Message, toLine } from './message.ts'
 
 export const MAX_SUMMARY_PARTS = 20

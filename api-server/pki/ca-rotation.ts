@@ -5,6 +5,9 @@
 
 import { createCipheriv, createDecipheriv, randomBytes, X509Certificate } from 'node:crypto'
 import type { Logger } from 'pino'
+import { Machine, Secret } from '../../crds/index.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
 import {
   AUTHORITIES_ANNOTATION,
   buildCaRotationSecret,
@@ -16,10 +19,7 @@ import {
   NEW_CA_ROTATION,
   readCaRotation,
   type Stage,
-} from '../../crds/access/ca-rotation.ts'
-import { Machine, Secret } from '../../crds/index.ts'
-import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import { DONE, type Result } from '../../lib/controller/controller.ts'
+} from '../../lib/domain/access/ca-rotation.ts'
 import { type KeyPair, keyHash, keyMatchesCertificate, splitPemCertificates } from '../../lib/pki/certificates.ts'
 import { derivedBytes } from '../../lib/pki/derived-key.ts'
 import { objectOf } from '../registry/entry.ts'

@@ -7,17 +7,6 @@
 import type { KeyObject } from 'node:crypto'
 import type { Logger } from 'pino'
 import {
-  MACHINE_BOOTSTRAPPERS_GROUP,
-  MACHINE_SIGNER,
-  readTokenSecret,
-  recordTokenUse,
-  SERVER_BOOTSTRAPPERS_GROUP,
-  SERVER_SIGNER,
-  type StoredToken,
-  TOKEN_NAMESPACE,
-  tokenSecretName,
-} from '../../crds/access/bootstrap-token.ts'
-import {
   MACHINES_GROUP,
   MASTERS_GROUP,
   machineOf,
@@ -28,6 +17,17 @@ import {
 import { CertificateSigningRequest, Machine, Secret } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
+import {
+  MACHINE_BOOTSTRAPPERS_GROUP,
+  MACHINE_SIGNER,
+  readTokenSecret,
+  recordTokenUse,
+  SERVER_BOOTSTRAPPERS_GROUP,
+  SERVER_SIGNER,
+  type StoredToken,
+  TOKEN_NAMESPACE,
+  tokenSecretName,
+} from '../../lib/domain/access/bootstrap-token.ts'
 import { keyHash, parseCsr } from '../../lib/pki/certificates.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { objectOf } from '../registry/entry.ts'

@@ -2,6 +2,10 @@
 import type { X509Certificate } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
 import type { Logger } from 'pino'
+import { CONTROLLERS_USER, claimsToBeMachine, MASTERS_GROUP } from '../../crds/access/identity.ts'
+import { Lease } from '../../crds/index.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import type { CredentialStatus } from '../../lib/client/client-config.ts'
 import {
   CREDENTIAL_ANNOTATION,
   CREDENTIAL_NAMESPACE,
@@ -9,15 +13,11 @@ import {
   type CredentialRecord,
   describeRenewal,
   readCredentialRecord,
-} from '../../crds/access/credential-record.ts'
-import { CONTROLLERS_USER, claimsToBeMachine, MASTERS_GROUP } from '../../crds/access/identity.ts'
-import { Lease } from '../../crds/index.ts'
-import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+} from '../../lib/domain/access/credential-record.ts'
 import { keyHash, LEAF_DAYS, parseCertificates, renewalDueMs, UNIX_EPOCH_MS } from '../../lib/pki/certificates.ts'
 import { describeExpiry, needsReplacement } from '../../lib/pki/expiry.ts'
 import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
 import { readSubject } from '../../lib/pki/subject.ts'
-import type { CredentialStatus } from '../../lib/server-api/client-config.ts'
 import { memoize, memoizeByObject } from '../../lib/util/memoize.ts'
 import { parseAddress } from '../address.ts'
 import { objectOf } from '../registry/entry.ts'

@@ -1,7 +1,7 @@
 /** Deletes the Leases of a removed server, which would otherwise appear in reports until they expire. */
 import { Lease } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
-import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../lib/server-api/server-status.ts'
+import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../lib/domain/server-api/server-status.ts'
 import { readBackupStatus } from '../backups/status.ts'
 import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'

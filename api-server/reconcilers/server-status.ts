@@ -4,8 +4,8 @@ import { X509Certificate } from 'node:crypto'
 import { readFile, statfs } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
+import type { CertificateStatus, ServerStatus } from '../../lib/domain/server-api/server-status.ts'
 import { parseCertificates, renewalDueMs } from '../../lib/pki/certificates.ts'
-import type { CertificateStatus, ServerStatus } from '../../lib/server-api/server-status.ts'
 import packageFile from '../../package.json' with { type: 'json' }
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
 

@@ -5,11 +5,11 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { TOKEN_NAMESPACE } from '../../crds/access/bootstrap-token.ts'
-import { creatorOf, userTokenName } from '../../crds/access/user-token.ts'
 import { Secret, ServiceAccount } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { createController, DONE, type Result } from '../../lib/controller/controller.ts'
+import { TOKEN_NAMESPACE } from '../../lib/domain/access/bootstrap-token.ts'
+import { creatorOf, userTokenName } from '../../lib/domain/access/user-token.ts'
 import {
   ACCOUNT_TOKEN_TYPE,
   type AccountTokens,

@@ -4,16 +4,16 @@ import { Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../c
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { StatefulSet } from '../../crds/kubernetes/index.ts'
-import { volumeClaimName } from '../../crds/kubernetes/pod/sources.ts'
+import { isErasedWithClaim } from '../../crds/machine/volume-directories.ts'
 import {
   DELETED_IN_USE,
   isDeletedInUse,
   isScratchVolume,
   needsDeletionMark,
   SCRATCH,
-} from '../../crds/machine/deleted-claims.ts'
-import { isErasedWithClaim } from '../../crds/machine/volume-directories.ts'
-import { isTerminal } from '../../lib/workloads/pod-state.ts'
+} from '../../lib/domain/data-copies/deleted-claims.ts'
+import { volumeClaimName } from '../../lib/domain/workloads/pod-sources.ts'
+import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import type { ObjectLocation } from './entry.ts'
 import { type Entry, objectOf } from './entry.ts'
 import { ignoreStatus } from './errors.ts'

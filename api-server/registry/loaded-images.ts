@@ -1,7 +1,7 @@
 /** Reads and writes LoadedImages on behalf of a namespace, whose users have no access to that kind. */
 import { LoadedImage, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import { recordName } from '../../lib/images/record-name.ts'
+import { recordName } from '../../lib/domain/images/record-name.ts'
 import { ignoreStatus } from './errors.ts'
 import type { ObjectLocation, Registry } from './registry.ts'
 import { createRelatedLookup } from './related-objects.ts'

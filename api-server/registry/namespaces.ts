@@ -5,11 +5,11 @@
  */
 
 import type { Logger } from 'pino'
-import { SETTINGS_NAMESPACE } from '../../crds/access/fleet-settings.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Namespace, Pod, ServiceAccount } from '../../crds/index.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind/kind.ts'
 import { NODE_LEASES } from '../../crds/kubernetes/lease.ts'
+import { SETTINGS_NAMESPACE } from '../../lib/domain/access/fleet-settings.ts'
 import { batches } from '../../lib/util/batches.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { markVolumesInUse } from './claims-in-use.ts'

@@ -1,6 +1,6 @@
 /** Checks, as part of a dry run, that the server would also accept the opposite update. */
 import type { ApiObject } from '../../crds/kind/kind.ts'
-import { IRREVERSIBLE } from '../../lib/history/api.ts'
+import { IRREVERSIBLE } from '../../lib/client/history.ts'
 import { type AdmissionPlugin, type AdmissionTarget, admitWrite, createAdmission } from './admission.ts'
 import { StatusError } from './errors.ts'
 import { prepareUpdate } from './prepare.ts'

@@ -27,9 +27,9 @@ import {
   type Notice,
   type ObjectRef,
   type Problem,
-} from '../../lib/diagnosis/report.ts'
-import { ownerChain } from '../../lib/workloads/owner-chain.ts'
-import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+} from '../../lib/domain/diagnosis/report.ts'
+import { ownerChain } from '../../lib/domain/workloads/owner-chain.ts'
+import { isUnitAvailable } from '../../lib/domain/workloads/unit-state.ts'
 import { read } from '../notifications/storage.ts'
 import { managedFieldsOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'

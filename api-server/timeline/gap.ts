@@ -1,5 +1,5 @@
-import { CONTROL_PLANE } from '../../lib/diagnosis/report.ts'
-import type { TimelineEntry } from '../../lib/timeline/api.ts'
+import { CONTROL_PLANE } from '../../lib/domain/diagnosis/report.ts'
+import type { TimelineEntry } from '../../lib/domain/timeline/api.ts'
 
 export type Gap = Pick<TimelineEntry, 'type' | 'object' | 'reason' | 'summary'>
 

@@ -2,7 +2,7 @@
 import { hostname } from 'node:os'
 import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../crds/group.ts'
 import { Lease } from '../../crds/index.ts'
-import { CONTROL_PLANE } from '../../lib/diagnosis/report.ts'
+import { CONTROL_PLANE } from '../../lib/domain/diagnosis/report.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { SERVER_LEASE_KEYS } from '../reconcilers/endpoint-reconciler.ts'

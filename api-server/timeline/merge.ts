@@ -2,9 +2,9 @@
  * Merges the entries that describe one incident. It runs on the result of a query, so a query for a Service still finds
  * its outages, and nothing is merged into an entry that the user may not read. Pure.
  */
-import { formatRef } from '../../lib/diagnosis/report.ts'
-import type { TimelineEntry } from '../../lib/timeline/api.ts'
-import { findPauses, observedIntervals } from '../../lib/timeline/periods.ts'
+import { formatRef } from '../../lib/domain/diagnosis/report.ts'
+import type { TimelineEntry } from '../../lib/domain/timeline/api.ts'
+import { findPauses, observedIntervals } from '../../lib/domain/timeline/periods.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 import { CRASH_REASONS, MERGE_MS, REBOOTED, UNAVAILABLE } from './plan.ts'
 import { byStart } from './retention.ts'

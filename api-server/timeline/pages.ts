@@ -4,8 +4,8 @@
  */
 import { deflateSync, inflateSync } from 'node:zlib'
 import { Namespace } from '../../crds/index.ts'
-import { formatRef, type ObjectRef } from '../../lib/diagnosis/report.ts'
-import type { TimelineEntry } from '../../lib/timeline/api.ts'
+import { formatRef, type ObjectRef } from '../../lib/domain/diagnosis/report.ts'
+import type { TimelineEntry } from '../../lib/domain/timeline/api.ts'
 import { withStoreTimeout } from '../notifications/storage.ts'
 import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'

@@ -1,6 +1,6 @@
 /** Opens, continues and ends the problems of one scope, from what the diagnosis finds now. Pure. */
 import { Machine } from '../../crds/index.ts'
-import { CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
+import { CONTROL_PLANE, type ObjectRef } from '../../lib/domain/diagnosis/report.ts'
 import { DROPPED, describeGap } from './gap.ts'
 import { type StoredDescription, type StoredEntry, toTime } from './pages.ts'
 import { byStart, MAX_PAGE_ENTRIES } from './retention.ts'

@@ -1,5 +1,10 @@
 /** Answers a query from the store, one day at a time, so that every server gives the same answer and caches nothing. */
-import { MAX_LIMIT, type TimelineEntry, type TimelineQuery, type TimelineReport } from '../../lib/timeline/api.ts'
+import {
+  MAX_LIMIT,
+  type TimelineEntry,
+  type TimelineQuery,
+  type TimelineReport,
+} from '../../lib/domain/timeline/api.ts'
 import type { Permissions } from '../diagnosis/diagnosis-service.ts'
 import { forEachYielding } from '../diagnosis/object-index.ts'
 import { withStoreTimeout } from '../notifications/storage.ts'

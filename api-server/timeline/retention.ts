@@ -1,5 +1,5 @@
 /** Keeps finished entries for 30 days, within limits that one namespace or object cannot use up for the others. */
-import { formatRef } from '../../lib/diagnosis/report.ts'
+import { formatRef } from '../../lib/domain/diagnosis/report.ts'
 import type { Store } from '../store/store.ts'
 import { DROPPED, describeGap, type Gap } from './gap.ts'
 import {

@@ -1,5 +1,5 @@
 /** The interface through which sources add entries to the timeline. */
-import type { TimelineEntry } from '../../lib/timeline/api.ts'
+import type { TimelineEntry } from '../../lib/domain/timeline/api.ts'
 
 export type Description = Pick<TimelineEntry, 'reason' | 'summary' | 'cause' | 'machine'>
 

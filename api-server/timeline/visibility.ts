@@ -1,8 +1,8 @@
 /** Decides which entries a user sees, and with which description. */
 import { Machine, Secret, Unit } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
-import { CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
-import type { TimelineEntry } from '../../lib/timeline/api.ts'
+import { CONTROL_PLANE, type ObjectRef } from '../../lib/domain/diagnosis/report.ts'
+import type { TimelineEntry } from '../../lib/domain/timeline/api.ts'
 import type { Permissions } from '../diagnosis/diagnosis-service.ts'
 import type { Registry } from '../registry/registry.ts'
 import { findScope, namespaceOf, type StoredDescription, type StoredEntry } from './pages.ts'

@@ -2,10 +2,10 @@
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
+import { isIntact, MAX_BLOCK_BYTES, splitBlocks } from '../../lib/domain/usage/block.ts'
+import { MINUTE_MS, RETENTION_HOURS } from '../../lib/domain/usage/points.ts'
+import type { UsageStore } from '../../lib/domain/usage/store.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
-import { isIntact, MAX_BLOCK_BYTES, splitBlocks } from '../../lib/usage/block.ts'
-import { MINUTE_MS, RETENTION_HOURS } from '../../lib/usage/points.ts'
-import type { UsageStore } from '../../lib/usage/store.ts'
 import type { BlockList, Peer } from './peers.ts'
 
 /** The agents have recorded a minute this long after its end. */

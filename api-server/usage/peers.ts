@@ -1,8 +1,8 @@
 /** Lets servers read each other's copies, because a lost or reinstalled machine cannot send its history again. */
 import { Agent, type AgentOptions } from 'node:https'
+import { USAGE_PATH } from '../../lib/domain/usage/api.ts'
+import type { UsageStore } from '../../lib/domain/usage/store.ts'
 import { httpRequest } from '../../lib/http/request.ts'
-import { USAGE_PATH } from '../../lib/usage/api.ts'
-import type { UsageStore } from '../../lib/usage/store.ts'
 
 /** GET returns a `BlockList`, or with `?machine=NAME&hour=N`, a `UsageExport`. It covers all namespaces. */
 export const BLOCKS_PATH = `${USAGE_PATH}/blocks`

@@ -1,10 +1,10 @@
 /** Reads a period from the store one hour at a time, and sums each subject's minutes over the machines. */
-import type { ObjectRef } from '../../lib/diagnosis/report.ts'
-import type { SubjectUsage } from '../../lib/usage/api.ts'
-import { type Block, visitSeries } from '../../lib/usage/block.ts'
-import { keyOf, MINUTES_PER_HOUR, subjectOf, type UsageSubject } from '../../lib/usage/points.ts'
-import { addSeries, type Cells, createCells } from '../../lib/usage/series.ts'
-import type { UsageStore } from '../../lib/usage/store.ts'
+import type { ObjectRef } from '../../lib/domain/diagnosis/report.ts'
+import type { SubjectUsage } from '../../lib/domain/usage/api.ts'
+import { type Block, visitSeries } from '../../lib/domain/usage/block.ts'
+import { keyOf, MINUTES_PER_HOUR, subjectOf, type UsageSubject } from '../../lib/domain/usage/points.ts'
+import { addSeries, type Cells, createCells } from '../../lib/domain/usage/series.ts'
+import type { UsageStore } from '../../lib/domain/usage/store.ts'
 import { SeriesBuilder, type Steps } from './steps.ts'
 
 /** These bound a report's memory. Points are counted once for each subject and step. */

@@ -1,7 +1,7 @@
 /** Reduces minutes to the steps of a report. */
-import type { SubjectUsage, UsageField } from '../../lib/usage/api.ts'
-import { COLUMN, LATENCY_BOUNDS_S, MINUTE_MS, MINUTES_PER_HOUR, resolutionOf } from '../../lib/usage/points.ts'
-import type { Cells } from '../../lib/usage/series.ts'
+import type { SubjectUsage, UsageField } from '../../lib/domain/usage/api.ts'
+import { COLUMN, LATENCY_BOUNDS_S, MINUTE_MS, MINUTES_PER_HOUR, resolutionOf } from '../../lib/domain/usage/points.ts'
+import type { Cells } from '../../lib/domain/usage/series.ts'
 
 /** In minutes, counted from the epoch. `end` is exclusive, so the last step may be shorter. */
 export interface Steps {

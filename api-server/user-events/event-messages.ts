@@ -4,13 +4,13 @@ import type { ApiObject, Author, Change, Kind } from '../../crds/kind/kind.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
-import { diffLines } from '../../lib/encoding/line-diff.ts'
 import {
   type FieldDifference,
   isShortValue,
   summarizeDifferences,
   withoutComposeCommands,
-} from '../../lib/history/field-differences.ts'
+} from '../../lib/domain/history/field-differences.ts'
+import { diffLines } from '../../lib/encoding/line-diff.ts'
 import type { UserAction } from './user-actions.ts'
 
 export const USER_ANNOTATION = 'flotilla.dev/user'

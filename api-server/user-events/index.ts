@@ -4,7 +4,6 @@
  */
 import { setImmediate } from 'node:timers'
 import type { Logger } from 'pino'
-import { isCredentialSecret } from '../../crds/access/credential-secret.ts'
 import { isSystemName } from '../../crds/access/identity.ts'
 import { USER_ACTION_SOURCE } from '../../crds/group.ts'
 import {
@@ -28,7 +27,8 @@ import { Ingress } from '../../crds/kubernetes/network.ts'
 import { ApiError } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import { createLimiter, createRecorder, type RecorderOptions } from '../../lib/controller/events.ts'
-import { diffFields } from '../../lib/history/field-differences.ts'
+import { isCredentialSecret } from '../../lib/domain/access/credential-secret.ts'
+import { diffFields } from '../../lib/domain/history/field-differences.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { objectOf } from '../registry/entry.ts'
 import { StatusError } from '../registry/errors.ts'

@@ -3,8 +3,8 @@
 import { Machine, Unit } from '../../crds/index.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind/kind.ts'
 import { EVICT_FROM_ANNOTATION, isDraining } from '../../crds/machine/drain.ts'
-import { activeRequest } from '../../crds/machine/drain-request.ts'
-import type { FieldDifference } from '../../lib/history/field-differences.ts'
+import type { FieldDifference } from '../../lib/domain/history/field-differences.ts'
+import { activeRequest } from '../../lib/domain/machines/drain-request.ts'
 import { replicaFields } from '../registry/scale.ts'
 
 /** The Event's reason, and the verb of its message. */

@@ -1,10 +1,11 @@
 /** Finds users, their bindings and the credentials that they created, in the watch cache. */
-import { TOKEN_NAMESPACE, TOKEN_TYPE, tokenSecretName } from '../../crds/access/bootstrap-token.ts'
+
 import type { TokenHolder } from '../../crds/access/identity.ts'
-import { userOf, userTokenName } from '../../crds/access/user-token.ts'
 import { ClusterRoleBinding, RoleBinding, Secret } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import type { BindingObject, Subject } from '../../lib/rbac/policy.ts'
+import { TOKEN_NAMESPACE, TOKEN_TYPE, tokenSecretName } from '../../lib/domain/access/bootstrap-token.ts'
+import { userOf, userTokenName } from '../../lib/domain/access/user-token.ts'
+import type { BindingObject, Subject } from '../../lib/domain/rbac/policy.ts'
 import { isDeleting } from '../registry/deletion.ts'
 import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'

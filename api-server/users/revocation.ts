@@ -3,11 +3,11 @@
  * one, removes the user from all bindings. A finalizer keeps the Secret until then, so any server can resume the work.
  */
 import type { Logger } from 'pino'
-import { TOKEN_NAMESPACE } from '../../crds/access/bootstrap-token.ts'
-import { creatorOf, holderOf, REVOCATION_FINALIZER } from '../../crds/access/user-token.ts'
 import { ClusterRoleBinding, RoleBinding, Secret } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { TOKEN_NAMESPACE } from '../../lib/domain/access/bootstrap-token.ts'
+import { creatorOf, holderOf, REVOCATION_FINALIZER } from '../../lib/domain/access/user-token.ts'
 import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import { recordUserRemoval } from '../registry/history/removed-users.ts'

@@ -5,8 +5,8 @@ import { Option } from 'commander'
 import type { Logger } from 'pino'
 import type { ManagedEtcd } from '../../api-server/managed-etcd/index.ts'
 import type { BootstrapMode } from '../../api-server/managed-etcd/start.ts'
-import { isBootstrapUrl } from '../../lib/join/bootstrap-url.ts'
-import { isJoinUrl } from '../../lib/join/credentials.ts'
+import { isBootstrapUrl } from '../../lib/domain/join/bootstrap-url.ts'
+import { isJoinUrl } from '../../lib/domain/join/credentials.ts'
 import { hideInProcessList } from '../../lib/os/process-list.ts'
 import { readTlsFiles } from './flags.ts'
 
@@ -175,7 +175,7 @@ async function fetchFrom(kubeconfig: string) {
 /** The join URL grants admin access for one hour, which is enough to fetch the cluster's credentials. */
 async function fetchWithJoinUrl(url: string, dataDir: string, signal: AbortSignal) {
   const [{ parseJoinCredentials, secretOf }, { join }] = await Promise.all([
-    import('../../lib/join/credentials.ts'),
+    import('../../lib/domain/join/credentials.ts'),
     import('./join/join.ts'),
   ])
   const invitation = parseJoinCredentials({ server: url })

@@ -1,6 +1,6 @@
 /** Applies one file of user data, and validates all of it before changing the machine. */
 import { hostname } from 'node:os'
-import { isBootstrapUrl } from '../../lib/join/bootstrap-url.ts'
+import { isBootstrapUrl } from '../../lib/domain/join/bootstrap-url.ts'
 import { readBootID } from '../../lib/os/boot.ts'
 import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { applySteps } from '../../node-agent/cloud-config/apply.ts'

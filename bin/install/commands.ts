@@ -86,7 +86,7 @@ function addInstallAgent(install: Command, io: Io): void {
       const { installAgent } = await import('./install.ts')
       if (server === undefined && token === undefined && caHash === undefined)
         return installAgent(settings, session, { labels })
-      const { parseJoinCredentials, secretOf } = await import('../../lib/join/credentials.ts')
+      const { parseJoinCredentials, secretOf } = await import('../../lib/domain/join/credentials.ts')
       const invitation = parseJoinCredentials({ server, token, caHash })
       hideInProcessList([secretOf(invitation)])
       if (invitation.asServer)

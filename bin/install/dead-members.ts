@@ -4,10 +4,10 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { readMemberFile } from '../../api-server/managed-etcd/member.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { typedClient } from '../../lib/client/typed-client.ts'
+import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
+import { readMembers } from '../../lib/domain/server-api/member-requests.ts'
+import { findHostMachines, isVoter, listMemberHosts } from '../../lib/domain/server-api/membership.ts'
 import { DATA_DIR } from '../../lib/os/installation.ts'
-import type { MemberReport } from '../../lib/server-api/control-plane.ts'
-import { readMembers } from '../../lib/server-api/member-requests.ts'
-import { findHostMachines, isVoter, listMemberHosts } from '../../lib/server-api/membership.ts'
 import { openApi } from '../cli/client/api.ts'
 
 interface JoinTarget {

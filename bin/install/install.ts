@@ -1,5 +1,5 @@
 /**
- * `flotilla install`: manages Flotilla's systemd services. Unit files come from manifests/install,
+ * `flotilla install`: manages Flotilla's systemd services. Unit files come from bin/install/files,
  * unless a package provides them.
  */
 
@@ -12,16 +12,16 @@ import { readMemberFile } from '../../api-server/managed-etcd/member.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { serverOf } from '../../lib/client/server-addresses.ts'
 import { typedClient } from '../../lib/client/typed-client.ts'
-import type { JoinCredentials } from '../../lib/join/credentials.ts'
+import type { JoinCredentials } from '../../lib/domain/join/credentials.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { run } from '../../lib/os/command.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { findExternalAddress, findSourceAddress } from '../../lib/os/external-address.ts'
 import { readTextIfExists } from '../../lib/os/files.ts'
 import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
-import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
+import { CONFIG_DIR, DATA_DIR, shippedFiles } from '../../lib/os/installation.ts'
 import { JOIN_REQUEST_FILE } from '../../lib/os/server-service.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { openApi, openPinnedApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
 import { describeBackups } from '../daemons/backup-flags.ts'
@@ -300,9 +300,9 @@ async function writeUnit(part: Component): Promise<boolean> {
   return true
 }
 
-/** Renders the template in manifests/install with this program's path. */
+/** Renders the template in bin/install/files with this program's path. */
 async function unitFile(part: Component): Promise<string> {
-  const template = await readFile(joinPath(import.meta.dirname, '../manifests/install', serviceOf(part)), 'utf8')
+  const template = await readFile(joinPath(shippedFiles('install'), serviceOf(part)), 'utf8')
   const program = [process.execPath, await realpath(process.argv[1] ?? '')]
   const hidden = program.find((path) => /^\/(?:home|root)\//.test(path))
   if (hidden !== undefined)

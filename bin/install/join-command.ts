@@ -1,7 +1,7 @@
 /** `flotilla join`. */
 
 import type { Command } from 'commander'
-import { isBootstrapUrl } from '../../lib/join/bootstrap-url.ts'
+import { isBootstrapUrl } from '../../lib/domain/join/bootstrap-url.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
 import { hideInProcessList } from '../../lib/os/process-list.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
@@ -85,7 +85,7 @@ async function joinFleet(
     rejectAgentFlags(flags)
     return joinWithBootstrapUrl(server, { name, configDir, start, leaseDuration, hasOwnLease }, session)
   }
-  const { parseJoinCredentials, secretOf } = await import('../../lib/join/credentials.ts')
+  const { parseJoinCredentials, secretOf } = await import('../../lib/domain/join/credentials.ts')
   const invitation = parseJoinCredentials({ server, token, caHash, asServer, extraArgument })
   hideInProcessList([secretOf(invitation)])
   if (advertiseHost !== undefined && !invitation.asServer)

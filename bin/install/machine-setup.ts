@@ -1,10 +1,10 @@
 /** Prepares this host with the credentials of its machine, before the agent starts and is given workloads. */
 
 import { join } from 'node:path'
-import { hasSecureDefaults, SETTINGS_NAMESPACE } from '../../crds/access/fleet-settings.ts'
 import { Namespace } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { typedClient } from '../../lib/client/typed-client.ts'
+import { hasSecureDefaults, SETTINGS_NAMESPACE } from '../../lib/domain/access/fleet-settings.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { CONFIG_DIR } from '../../lib/os/installation.ts'
 import { errorMessage } from '../../lib/util/errors.ts'

@@ -1,6 +1,5 @@
 /** One view of the long-running workloads: Deployments, StatefulSets, DaemonSets and service Units. Pure. */
 
-import { hasDurableState } from '../../crds/backup/state-directories.ts'
 import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import type { DaemonSet, Deployment, Pod, StatefulSet, Unit } from '../../crds/index.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
@@ -10,11 +9,12 @@ import { declaresReplicas } from '../../crds/kubernetes/replicated-claims.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { isGlobal, isParent, parentUid } from '../../crds/unit/unit-set.ts'
 import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
-import { formatRef, type ObjectRef } from '../../lib/diagnosis/report.ts'
-import { isActive } from '../../lib/workloads/pod-state.ts'
-import { selectsPrimary } from '../../lib/workloads/primary-service.ts'
-import { isPinnedToMachine, mayLeaveState } from '../../lib/workloads/unit-failover.ts'
-import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
+import { hasDurableState } from '../../lib/domain/backups/state-directories.ts'
+import { formatRef, type ObjectRef } from '../../lib/domain/diagnosis/report.ts'
+import { isActive } from '../../lib/domain/workloads/pod-state.ts'
+import { selectsPrimary } from '../../lib/domain/workloads/primary-service.ts'
+import { isPinnedToMachine, mayLeaveState } from '../../lib/domain/workloads/unit-failover.ts'
+import { writableVolumes } from '../../lib/domain/workloads/writable-volumes.ts'
 import type { Facts } from './facts.ts'
 
 export const APPLICATION_FACTS = ['deployments', 'statefulSets', 'daemonSets', 'units', 'pods', 'services'] as const

@@ -1,14 +1,15 @@
 /** What the items of the checklist are judged by. */
-import type { StoredToken } from '../../crds/access/bootstrap-token.ts'
+
 import type { DNSName } from '../../crds/dns/dns-name.ts'
 import * as kinds from '../../crds/index.ts'
 import type { ObjectOf } from '../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
 import { IngressClass } from '../../crds/kubernetes/network.ts'
 import { NotificationReceiver } from '../../crds/notification/receiver.ts'
-import type { Assessment } from '../../lib/diagnosis/report.ts'
-import type { MemberReport } from '../../lib/server-api/control-plane.ts'
-import type { SimulationReport } from '../../lib/workloads/simulation.ts'
+import type { StoredToken } from '../../lib/domain/access/bootstrap-token.ts'
+import type { Assessment } from '../../lib/domain/diagnosis/report.ts'
+import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
+import type { SimulationReport } from '../../lib/domain/workloads/simulation.ts'
 import type { DockerState } from '../install/live-restore/plan.ts'
 import type { Host } from './hosts.ts'
 

@@ -29,7 +29,7 @@ const omitOtherActions = {
   setup: ({ onResolve }) =>
     onResolve({ filter: /\.ts$/ }, ({ kind, importer }) => {
       const definesCommands =
-        /(?:commands?|commands\/index|-flags)\.ts$/.test(importer) && !importer.includes('/cli/completion/')
+        /(?:commands?|commands\/index|-flags)\.ts$/.test(importer) && !importer.includes('/bin/completion/')
       return kind === 'dynamic-import' && definesCommands ? { external: true } : undefined
     }),
 }

@@ -114,6 +114,8 @@ const written = [metafile, ...precompiled].flatMap(({ outputs }) => Object.keys(
 writeFileSync(join(out, 'package.json'), '{"type":"module"}\n')
 writeFileSync(join(out, LICENCES), licencesOf([metafile, page].flatMap(({ inputs }) => Object.keys(inputs))))
 removeStale(written)
+for (const owner of ['install', 'os'])
+  cpSync(join(root, 'bin', owner, 'files'), join(out, 'files', owner), { recursive: true })
 // With dist/ on the PATH, the command has its usual name.
 symlinkSync('flotilla.js', join(out, 'flotilla'))
 copyStoreAddon()

@@ -73,10 +73,12 @@ add_store_addon() {
 # /usr/lib/flotilla is self-contained; the archive contains only this directory.
 fill_lib_directory() {
   mkdir -p "$lib"/{dist,licences,manifests}
-  cp -r dist/*.js dist/package.json dist/console "$lib/dist/"
+  cp -r dist/*.js dist/package.json dist/console dist/files "$lib/dist/"
   cp -r manifests/* "$lib/manifests/"
   cp -r --parents README.md CONTRIBUTING.md SECURITY.md test/README.md docs "$lib/"
-  rm -r "$lib/manifests/install/deb"
+  rm -r "$lib/dist/files/install/deb"
+  # Earlier releases and their documented steps use these paths. dpkg would not replace the directories with links.
+  cp -r "$lib"/dist/files/* "$lib/manifests/"
   cp LICENSE "$lib/licences/flotilla.txt"
   cat dist/*.LEGAL.txt >"$lib/licences/packages.txt"
   libnode=$(node bin/scripts/embed-node.mjs "$node" "$arch" "$lib")
@@ -124,13 +126,13 @@ fill_package() {
   ln -s ../lib/flotilla/flotilla "$root/usr/bin/flotilla"
   ln -s ../../../lib/flotilla/docs "$doc/manual"
   ln -s ../../../lib/flotilla/manifests "$doc/examples"
-  cp manifests/install/*.service "$root/usr/lib/systemd/system/"
-  install -D -m 644 manifests/install/network-manager.conf "$root/usr/lib/NetworkManager/conf.d/flotilla.conf"
+  cp dist/files/install/*.service "$root/usr/lib/systemd/system/"
+  install -D -m 644 dist/files/install/network-manager.conf "$root/usr/lib/NetworkManager/conf.d/flotilla.conf"
   # A link instead of a conffile, about which dpkg could prompt during an unattended upgrade.
   mkdir -p "$root/etc/needrestart/conf.d"
   ln -s /usr/lib/flotilla/manifests/install/needrestart.conf "$root/etc/needrestart/conf.d/flotilla.conf"
   { cat LICENSE && printf '\nLicenses of bundled software: /usr/lib/flotilla/licences\n'; } >"$doc/copyright"
-  install -m 755 manifests/install/deb/* "$root/DEBIAN/"
+  install -m 755 dist/files/install/deb/* "$root/DEBIAN/"
   cat >"$root/DEBIAN/control" <<CONTROL
 Package: flotilla
 Version: $version

@@ -8,8 +8,8 @@ import { MACHINES_GROUP, machineUser } from '../../crds/access/identity.ts'
 import { Machine } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { renderKubeconfig } from '../../lib/client/kubeconfig.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 
 export interface MachineIdentity {
   readonly kubeconfig: string

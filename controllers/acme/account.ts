@@ -1,9 +1,9 @@
 /** The fleet's ACME account: a Secret with its key and any delay that the CA imposed on the whole account. */
 import { createHash } from 'node:crypto'
 import { Secret } from '../../crds/kubernetes/index.ts'
-import { CREDENTIALS } from '../../lib/acme/credentials.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
+import { CREDENTIALS } from '../../lib/domain/acme/credentials.ts'
 import { generatePrivateKey, publicKeyOf } from '../../lib/pki/certificates.ts'
 import { RetryAfterError } from './retry-after.ts'
 

@@ -5,15 +5,22 @@ import type { Logger } from 'pino'
 import type { ObjectOf } from '../../crds/kind/kind.ts'
 import type { Secret } from '../../crds/kubernetes/index.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
-import { ATTEMPTS, type Attempt, lastAttempt, nextAttempt, nextOrderMs, readAttempts } from '../../lib/acme/attempts.ts'
-import type { Request } from '../../lib/acme/requests.ts'
-import type { Settings } from '../../lib/acme/settings.ts'
-import { findZone } from '../../lib/acme/zones.ts'
 import { retry } from '../../lib/async/retry.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import type { EventDetails, EventRecorder } from '../../lib/controller/events.ts'
+import {
+  ATTEMPTS,
+  type Attempt,
+  lastAttempt,
+  nextAttempt,
+  nextOrderMs,
+  readAttempts,
+} from '../../lib/domain/acme/attempts.ts'
+import type { Request } from '../../lib/domain/acme/requests.ts'
+import type { Settings } from '../../lib/domain/acme/settings.ts'
+import { findZone } from '../../lib/domain/acme/zones.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { findSecret } from './account.ts'
 import type { Issuer } from './issuer.ts'

@@ -1,10 +1,10 @@
 /** Writes issued certificates to their Secrets. */
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
-import type { Request } from '../../lib/acme/requests.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
-import { ACME_DIRECTORY, certificateHash, ISSUED_HASH, RENEW_AT } from '../../lib/ingress/acme.ts'
+import type { Request } from '../../lib/domain/acme/requests.ts'
+import { ACME_DIRECTORY, certificateHash, ISSUED_HASH, RENEW_AT } from '../../lib/domain/ingress/acme.ts'
 import type { KeyPair } from '../../lib/pki/certificates.ts'
 
 export const TLS_TYPE = 'kubernetes.io/tls'

@@ -1,8 +1,8 @@
 /** A connection to the CA. Adds timeouts, a CA bundle, nonce reuse and retries to acme-client's transport. */
 import { Agent } from 'node:https'
 import acme from 'acme-client'
-import type { Settings } from '../../lib/acme/settings.ts'
 import { retry } from '../../lib/async/retry.ts'
+import type { Settings } from '../../lib/domain/acme/settings.ts'
 import { parseRetryAfter } from '../../lib/http/retry-after.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { describeProblem, type Problem, RefusedError, TransientError } from './errors.ts'

@@ -2,7 +2,7 @@
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { AutoscalerMetric, MetricStatus } from '../../crds/kubernetes/autoscaling.ts'
 import { formatUsage } from '../../crds/machine/resource-metrics.ts'
-import { NO_USAGE } from '../../lib/diagnosis/message-compat.ts'
+import { NO_USAGE } from '../../lib/domain/diagnosis/message-compat.ts'
 
 export type Resource = 'cpu' | 'memory'
 /** In cores and bytes. */

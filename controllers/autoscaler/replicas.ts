@@ -9,9 +9,9 @@ import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { readyForMs } from '../../lib/workloads/pod-state.ts'
-import { isCountedAsActive } from '../../lib/workloads/replacement.ts'
-import { isRunningUnready, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import { readyForMs } from '../../lib/domain/workloads/pod-state.ts'
+import { isCountedAsActive } from '../../lib/domain/workloads/replacement.ts'
+import { isRunningUnready, isUnitAvailable } from '../../lib/domain/workloads/unit-state.ts'
 import type { Amounts, Replica } from './recommend.ts'
 
 type Client = Pick<ApiReader, 'get' | 'list'>

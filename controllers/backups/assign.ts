@@ -10,11 +10,11 @@ import {
   sourceOf,
   VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
-import { planBaseline } from '../../lib/backups/baseline.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { planBaseline } from '../../lib/domain/backups/baseline.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { draftBackup } from './plan.ts'
 import { describeReplica, findReplicaRefusal } from './replicas.ts'
 import {

@@ -17,7 +17,7 @@ import {
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { findBackupRefusal } from '../../lib/restic/repository.ts'
+import { findBackupRefusal } from '../../lib/domain/restic/repository.ts'
 import { createRestoreTests } from '../restore-tests/index.ts'
 import { advanceBackup, type Round } from './assign.ts'
 import { createMaintenance } from './repository/index.ts'

@@ -2,7 +2,6 @@
 import { createHash } from 'node:crypto'
 import { type BackupPolicy, pauseLimitSeconds } from '../../crds/backup/backup-policy.ts'
 import { REPLICA_ORDINALS, REPLICA_SERIES } from '../../crds/backup/replica-backups.ts'
-import { stateDirectories } from '../../crds/backup/state-directories.ts'
 import {
   type BackupStatus,
   backupNamePrefix,
@@ -14,7 +13,6 @@ import {
 import type { Metadata } from '../../crds/kind/kind.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import {
   DATA_REPLACED_AT,
   directoryMachine,
@@ -24,10 +22,12 @@ import {
   USED_BYTES,
 } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { isOfReplacedData } from '../../lib/backups/copy-backups.ts'
-import { backoffEndMs } from '../../lib/backups/pause-backoff.ts'
-import { nextRunMs } from '../../lib/backups/schedule.ts'
-import { type Copy, generationOf, isLost } from '../../lib/data-copies/copies.ts'
+import { isOfReplacedData } from '../../lib/domain/backups/copy-backups.ts'
+import { backoffEndMs } from '../../lib/domain/backups/pause-backoff.ts'
+import { nextRunMs } from '../../lib/domain/backups/schedule.ts'
+import { stateDirectories } from '../../lib/domain/backups/state-directories.ts'
+import { type Copy, generationOf, isLost } from '../../lib/domain/data-copies/copies.ts'
+import { isReachableFrom } from '../../lib/domain/data-copies/volume-affinity.ts'
 import { BINDING_MODE } from '../persistent-volumes/matching.ts'
 
 /** The machine and volume of a backup, or why it cannot be taken. */

@@ -9,8 +9,8 @@ import {
 import { type BackupStatus, backupTimeMs } from '../../crds/backup/volume-backup.ts'
 import type { StatefulSet } from '../../crds/kubernetes/index.ts'
 import { listSiblingClaims, type Membership } from '../../crds/kubernetes/replicated-claims.ts'
-import { type Candidate, listBackupCandidates } from '../../lib/backups/choose-replica.ts'
 import { namespaceOf } from '../../lib/client/informer.ts'
+import { type Candidate, listBackupCandidates } from '../../lib/domain/backups/choose-replica.ts'
 import { type Context, findHistory, findReplica, type SetMember, type Subject } from './subjects.ts'
 
 type Replica = Membership<Readonly<StatefulSet>>

@@ -1,12 +1,13 @@
 /** Creates the VolumeBackups that are due, and deletes old failed ones. */
-import { stateDirectories } from '../../crds/backup/state-directories.ts'
+
 import { sourceFor, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
-import { expectsBackups, firstDueMs, MAX_DELAY_MS, nextRunMs } from '../../lib/backups/schedule.ts'
 import { ignoreApiError, isApiError, isNamespaceTerminating } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { expectsBackups, firstDueMs, MAX_DELAY_MS, nextRunMs } from '../../lib/domain/backups/schedule.ts'
+import { stateDirectories } from '../../lib/domain/backups/state-directories.ts'
 import { draftBackup, dueAtMs, MAX_FAILED_KEPT, pauseBackoffEndMs } from './plan.ts'
 import { chooseScheduledSubject, describeReplica } from './replicas.ts'
 import {

@@ -19,8 +19,8 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
-import { type Copy, findCurrent, isLost, ownerKey } from '../../lib/data-copies/copies.ts'
-import { findClaimGroup, type Workload } from '../../lib/workloads/claim-groups.ts'
+import { type Copy, findCurrent, isLost, ownerKey } from '../../lib/domain/data-copies/copies.ts'
+import { findClaimGroup, type Workload } from '../../lib/domain/workloads/claim-groups.ts'
 import { BEING_TRANSFERRED, type Location, locateClaim, locateUnit, usesPause } from './plan.ts'
 
 const WORKLOAD_CACHES = ['statefulSets', 'deployments', 'sets', 'controllers', 'daemons', 'jobs', 'cronJobs'] as const

@@ -1,22 +1,22 @@
 /** Tracks the period in which the fleet has displaced services of a project, and finds the failures that it caused. Pure. */
 import * as z from 'zod'
 import type { Deployment, Job, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
-import { findDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
+import { findDisruptionTarget } from '../../lib/domain/workloads/disruption-target.ts'
 import {
   findPodCondition,
   INTERRUPTED_CONDITION,
   isFailure,
   listExits,
   type ReplicaExit,
-} from '../../lib/workloads/exits.ts'
+} from '../../lib/domain/workloads/exits.ts'
 import {
   hasLostContainers,
   isActive,
   isOnLostMachine,
   isPodAvailable,
   isTerminal,
-} from '../../lib/workloads/pod-state.ts'
-import { wasStableRun } from '../../lib/workloads/restart-policy.ts'
+} from '../../lib/domain/workloads/pod-state.ts'
+import { wasStableRun } from '../../lib/domain/workloads/restart-policy.ts'
 import { finalCondition } from '../workloads/job/observed.ts'
 import { shortestDelay } from '../workloads/shared/values.ts'
 

@@ -2,8 +2,6 @@
 
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
-import { RELEASE_TIME, UNDO_PERIOD_MS } from '../../crds/machine/deleted-claims.ts'
-import { isReachableFrom, pinnedMachine } from '../../crds/machine/volume-affinity.ts'
 import {
   directoryMachine,
   directoryState,
@@ -15,9 +13,11 @@ import {
   restoredRevision,
 } from '../../crds/machine/volume-directories.ts'
 import { KEEP_UNTIL } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, findCurrent, isAbandoned, isUnknownData } from '../../lib/data-copies/copies.ts'
+import { type Copy, findCurrent, isAbandoned, isUnknownData } from '../../lib/domain/data-copies/copies.ts'
+import { RELEASE_TIME, UNDO_PERIOD_MS } from '../../lib/domain/data-copies/deleted-claims.ts'
+import { isReachableFrom, pinnedMachine } from '../../lib/domain/data-copies/volume-affinity.ts'
+import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
-import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import { targetVolumeName } from '../volume-transfer/observed.ts'
 import { findLatest, findVolume, hasUndoPeriod, type Observed, type Volume } from './observed.ts'
 import { pinVolume } from './pinning.ts'

@@ -1,10 +1,11 @@
 /** Decides which copy of a Unit's state is current. Pure. */
-import { hasDurableState, staysWithState } from '../../crds/backup/state-directories.ts'
+
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { hasInstalledState, replacedStateSuffix, wasUnnecessary } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
-import { type Copy, findCurrent, generationOf, isDisowned } from '../../lib/data-copies/copies.ts'
+import { hasDurableState, staysWithState } from '../../lib/domain/backups/state-directories.ts'
+import { type Copy, findCurrent, generationOf, isDisowned } from '../../lib/domain/data-copies/copies.ts'
 import { findLastMachine, hasOlderAgent, withInferredCopy } from './inferred.ts'
 import { findLatest, findMachine, type Observed, reportsCopies, type Transfer } from './observed.ts'
 import { buildCurrentStatus, nextGeneration, patchSpec, promote, record, type Step } from './steps.ts'

@@ -3,8 +3,8 @@ import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { heldBy, isErasedWithClaim } from '../../crds/machine/volume-directories.ts'
 import { KEEP_UNTIL, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, expiryTime, isAwaitingCheck, isKept, ownerKey } from '../../lib/data-copies/copies.ts'
-import { type DeletionRequest, isEmptyLeftover, mayDelete } from '../../lib/data-copies/deletion.ts'
+import { type Copy, expiryTime, isAwaitingCheck, isKept, ownerKey } from '../../lib/domain/data-copies/copies.ts'
+import { type DeletionRequest, isEmptyLeftover, mayDelete } from '../../lib/domain/data-copies/deletion.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import {
   findReplacingTransfer,

@@ -1,6 +1,5 @@
 /** Maintains the DataCopies of each claim and Unit, and deletes the data of those that expire or are discarded. */
 
-import { stateDirectories } from '../../crds/backup/state-directories.ts'
 import { type BackupSource, parseSourceKey, sourceKey, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import {
@@ -21,10 +20,11 @@ import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, distinctChanges, type Informer } from '../../lib/client/informer.ts'
 import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { type Copy, copiesOf, expiryTime, machineOfCopy, ownerKey } from '../../lib/data-copies/copies.ts'
+import { stateDirectories } from '../../lib/domain/backups/state-directories.ts'
+import { type Copy, copiesOf, expiryTime, machineOfCopy, ownerKey } from '../../lib/domain/data-copies/copies.ts'
+import { isMachineReadable, isMachineReady, isMachineWritable } from '../../lib/domain/machines/state.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { aborted } from '../../lib/time/clock.ts'
-import { isMachineReadable, isMachineReady, isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import { claimGroupOf } from '../persistent-volumes/matching.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import type { Observed, Transfer, Volume } from './observed.ts'

@@ -5,7 +5,7 @@ import { hasReplacedData, isFinished, replacedStateMachine } from '../../crds/ma
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { type Copy, findCurrent } from '../../lib/data-copies/copies.ts'
+import { type Copy, findCurrent } from '../../lib/domain/data-copies/copies.ts'
 import { findMachine, findReplacingTransfer, type Observed, reportsCopies, type Transfer } from './observed.ts'
 import type { Step } from './steps.ts'
 

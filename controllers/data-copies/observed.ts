@@ -5,7 +5,7 @@ import { DATA_COPY_REPORTS, hasAgentFeature, UNDO_PERIODS } from '../../crds/mac
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isFinished, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import type { Copy } from '../../lib/data-copies/copies.ts'
+import type { Copy } from '../../lib/domain/data-copies/copies.ts'
 
 export type Transfer = Readonly<VolumeTransfer>
 export type Volume = Readonly<PersistentVolume>

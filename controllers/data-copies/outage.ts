@@ -1,7 +1,7 @@
 /** Records when a current copy became unreachable, so that its agent can later check it for writes since then. Pure. */
-import type { Copy } from '../../lib/data-copies/copies.ts'
-import { isReplicaReset } from '../../lib/data-copies/second-writer.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import type { Copy } from '../../lib/domain/data-copies/copies.ts'
+import { isReplicaReset } from '../../lib/domain/data-copies/second-writer.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { findMachine, findReplacingTransfer, isBeingTransferred, type Observed } from './observed.ts'
 import { record, type Step } from './steps.ts'
 

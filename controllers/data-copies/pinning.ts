@@ -1,9 +1,14 @@
 /** Pins a `local` or `hostPath` volume to the machine of its current copy, if its node affinity does not. Pure. */
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
-import { isDeclaredShared, namedMachine, PINNED_TO, pinnedMachine } from '../../crds/machine/volume-affinity.ts'
-import { type Copy, findCurrent } from '../../lib/data-copies/copies.ts'
-import { isTerminal } from '../../lib/workloads/pod-state.ts'
+import { type Copy, findCurrent } from '../../lib/domain/data-copies/copies.ts'
+import {
+  isDeclaredShared,
+  namedMachine,
+  PINNED_TO,
+  pinnedMachine,
+} from '../../lib/domain/data-copies/volume-affinity.ts'
+import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import { findVolume, type Observed, type Volume } from './observed.ts'
 import type { Step } from './steps.ts'
 

@@ -12,10 +12,10 @@ import {
   isLost,
   isUnknownData,
   mayBeNewerThan,
-} from '../../lib/data-copies/copies.ts'
-import { mayDelete } from '../../lib/data-copies/deletion.ts'
+} from '../../lib/domain/data-copies/copies.ts'
+import { mayDelete } from '../../lib/domain/data-copies/deletion.ts'
+import { isMachineReadable, isMachineReady, isMachineWritable } from '../../lib/domain/machines/state.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
-import { isMachineReadable, isMachineReady, isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import { planClaim } from './claims.ts'
 import { planDeletion } from './deletion.ts'
 import { findMachine, findReplacingTransfer, findVolume, type Observed } from './observed.ts'

@@ -2,7 +2,7 @@
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { type CopyStatus, DataCopy } from '../../crds/machine/data-copy.ts'
 import { transferOperation } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, findCurrent, generationOf, isAvailable, isRolledBack } from '../../lib/data-copies/copies.ts'
+import { type Copy, findCurrent, generationOf, isAvailable, isRolledBack } from '../../lib/domain/data-copies/copies.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
 import type { Observed, Transfer } from './observed.ts'
 

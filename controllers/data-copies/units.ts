@@ -1,10 +1,9 @@
 /** Gives each copy of a Unit's state its role, and shows the current one in the Unit's status. Pure. */
 
-import { hasDurableState, stateDirectories } from '../../crds/backup/state-directories.ts'
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
-import { UNDO_PERIOD_MS } from '../../crds/machine/deleted-claims.ts'
 import { replacedStateSuffix, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
+import { hasDurableState, stateDirectories } from '../../lib/domain/backups/state-directories.ts'
 import {
   type Copy,
   findCurrent,
@@ -13,7 +12,8 @@ import {
   isDiskAbsent,
   isKept,
   isLost,
-} from '../../lib/data-copies/copies.ts'
+} from '../../lib/domain/data-copies/copies.ts'
+import { UNDO_PERIOD_MS } from '../../lib/domain/data-copies/deleted-claims.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { chooseCurrent, isSwitching } from './current-state.ts'
 import { findUnrecordedMachine, isInferenceOutdated, withInferredCopy } from './inferred.ts'

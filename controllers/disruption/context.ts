@@ -4,7 +4,7 @@ import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { Deployment, ReplicaSet, ReplicationController, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { Informer } from '../../lib/client/informer.ts'
-import type { BudgetContext } from '../../lib/workloads/disruption.ts'
+import type { BudgetContext } from '../../lib/domain/workloads/disruption.ts'
 
 export interface BudgetSources {
   readonly units: Pick<Informer<Unit>, 'get'>

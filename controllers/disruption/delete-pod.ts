@@ -1,8 +1,8 @@
 /** Deletes a pod that did nothing wrong, regardless of disruption budgets. To respect them, use the Eviction API. */
 import { Pod } from '../../crds/kubernetes/index.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
-import { type Disruption, withDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
-import { isTerminal } from '../../lib/workloads/pod-state.ts'
+import { type Disruption, withDisruptionTarget } from '../../lib/domain/workloads/disruption-target.ts'
+import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 
 interface DeletionOptions {
   readonly graceSeconds?: number

@@ -7,7 +7,7 @@ import {
   nextDisruptionExpiryMs,
   observeBudget,
   withBudgetStatus,
-} from '../../lib/workloads/disruption.ts'
+} from '../../lib/domain/workloads/disruption.ts'
 
 export interface Observed {
   readonly budget: Readonly<PodDisruptionBudget>

@@ -1,5 +1,5 @@
 /** Applies the updates of a plan one at a time, and reads each of them back. */
-import { type Provider, type Update, ZoneFullError } from '../../lib/dns/provider.ts'
+import { type Provider, type Update, ZoneFullError } from '../../lib/domain/dns/provider.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
 import { type Clock, sleep } from '../../lib/time/clock.ts'
 import type { Outcome, Plan } from './plan.ts'

@@ -14,7 +14,7 @@ import {
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { RateLimitError } from '../../lib/dns/provider.ts'
+import { RateLimitError } from '../../lib/domain/dns/provider.ts'
 import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
 import type { LeaseVerdict } from '../machine-lifecycle/plan.ts'
 import { chooseAddresses, type Fleet, readProxyState } from './addresses.ts'

@@ -2,7 +2,7 @@
 import type { DNSName, DNSNameReason } from '../../crds/dns/dns-name.ts'
 import { DNS_ADDRESS_LISTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import { listAddresses } from '../../crds/machine/public-address.ts'
-import type { Update } from '../../lib/dns/provider.ts'
+import type { Update } from '../../lib/domain/dns/provider.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { chooseAddresses, type Fleet, isPublishable, readProxyState } from './addresses.ts'
 import { type Records, sortedValues } from './records.ts'

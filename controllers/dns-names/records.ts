@@ -2,7 +2,7 @@
  * The records of a maintained name. TXT records mark its owner and each address that the owner has published, so that
  * the address is recognized even after its machine, or the whole fleet, is gone.
  */
-import type { DnsRecord, ListedRecord, Provider } from '../../lib/dns/provider.ts'
+import type { DnsRecord, ListedRecord, Provider } from '../../lib/domain/dns/provider.ts'
 
 const OWNER_PREFIX = 'flotilla-owner='
 /** Releases up to 0.5.0 write one address after it. They take a list for an outdated address, and delete it. */

@@ -2,7 +2,7 @@
  * Chooses the next update of a name that the fleet may maintain. Every update that needs no additional record comes
  * before the one that does, so that a full zone cannot keep a dead address published. Pure.
  */
-import type { DnsRecord, Update } from '../../lib/dns/provider.ts'
+import type { DnsRecord, Update } from '../../lib/domain/dns/provider.ts'
 import { addressMarkers, addressRecord, ownerMarkers, type Records } from './records.ts'
 
 /** The most that fit into the 255 bytes of a TXT string. */

@@ -5,10 +5,8 @@
 
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
-import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
-import { isRestartAdvancing } from '../../crds/unit/unit-restart.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import {
   type BudgetContext,
@@ -16,9 +14,11 @@ import {
   memberName,
   observeBudget,
   recordDisruptions,
-} from '../../lib/workloads/disruption.ts'
-import { describeCutOff, type FindMachine, isUnitCutOff } from '../../lib/workloads/reachability.ts'
-import { isRunningUnready, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+} from '../../lib/domain/workloads/disruption.ts'
+import { maxUnavailableOf } from '../../lib/domain/workloads/max-unavailable.ts'
+import { describeCutOff, type FindMachine, isUnitCutOff } from '../../lib/domain/workloads/reachability.ts'
+import { isRestartAdvancing } from '../../lib/domain/workloads/unit-restart-request.ts'
+import { isRunningUnready, isUnitAvailable } from '../../lib/domain/workloads/unit-state.ts'
 import type { FindReplicas } from './last-replica.ts'
 
 export interface Budget {

@@ -4,8 +4,8 @@ import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import type { NewCondition } from '../../lib/controller/conditions.ts'
-import type { DrainPods } from '../../lib/workloads/draining-pods.ts'
-import { isRunningUnready, unschedulableReason } from '../../lib/workloads/unit-state.ts'
+import type { DrainPods } from '../../lib/domain/workloads/draining-pods.ts'
+import { isRunningUnready, unschedulableReason } from '../../lib/domain/workloads/unit-state.ts'
 
 export interface BlockedUnits {
   readonly units: readonly Readonly<Unit>[]

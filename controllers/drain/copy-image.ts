@@ -1,12 +1,12 @@
 /** Streams a pulled image from the drained machine to another, as the backups restore a loaded one. */
 import type { Readable } from 'node:stream'
-import { Digest } from '../../lib/agent-api/image-pulls.ts'
-import { attachImageSession, IMAGE_LOAD_PATH, LOAD_NAMESPACE, SEND_PULLED } from '../../lib/agent-api/images.ts'
 import { captureOutput } from '../../lib/client/exec.ts'
 import { MACHINES, objectPath } from '../../lib/client/resources.ts'
 import type { Sockets } from '../../lib/client/websocket.ts'
-import { toCopyReference } from '../../lib/images/pulled-copies.ts'
-import { sessionSource, transferImage } from '../../lib/images/transfer.ts'
+import { Digest } from '../../lib/domain/agent-api/image-pulls.ts'
+import { attachImageSession, IMAGE_LOAD_PATH, LOAD_NAMESPACE, SEND_PULLED } from '../../lib/domain/agent-api/images.ts'
+import { toCopyReference } from '../../lib/domain/images/pulled-copies.ts'
+import { sessionSource, transferImage } from '../../lib/domain/images/transfer.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 
 interface ImageCopy {

@@ -5,9 +5,9 @@
 
 import { controllerOf } from '../../crds/kind/owners.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import { isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
-import { describeCutOff, type FindMachine, isPodCutOff } from '../../lib/workloads/reachability.ts'
-import { isCountedAsActive, remainingWarmUpMs } from '../../lib/workloads/replacement.ts'
+import { isPodAvailable, isUnschedulable } from '../../lib/domain/workloads/pod-state.ts'
+import { describeCutOff, type FindMachine, isPodCutOff } from '../../lib/domain/workloads/reachability.ts'
+import { isCountedAsActive, remainingWarmUpMs } from '../../lib/domain/workloads/replacement.ts'
 
 export interface Replicas {
   readonly desired: number

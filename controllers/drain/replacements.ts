@@ -6,9 +6,9 @@ import { isServiceObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isDraining } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { hasAnnouncedReboot } from '../../lib/workloads/machine-state.ts'
-import { isActive } from '../../lib/workloads/pod-state.ts'
-import { awaitsReplacement, isEvictionOverdue, isEvictionPending } from '../../lib/workloads/replacement.ts'
+import { hasAnnouncedReboot } from '../../lib/domain/machines/state.ts'
+import { isActive } from '../../lib/domain/workloads/pod-state.ts'
+import { awaitsReplacement, isEvictionOverdue, isEvictionPending } from '../../lib/domain/workloads/replacement.ts'
 
 export interface ObservedPods {
   readonly machines: readonly Readonly<Machine>[]

@@ -1,9 +1,9 @@
 /** Moves the only replica of a Deployment as its rolling update would replace it: the new pod starts first. Pure. */
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { Deployment, type Pod, type PodDisruptionBudget, ReplicaSet } from '../../crds/kubernetes/index.ts'
-import type { BudgetContext } from '../../lib/workloads/disruption.ts'
-import { isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
-import { awaitsReplacement, isCountedAsActive, isEvictionPending } from '../../lib/workloads/replacement.ts'
+import type { BudgetContext } from '../../lib/domain/workloads/disruption.ts'
+import { isPodAvailable, isUnschedulable } from '../../lib/domain/workloads/pod-state.ts'
+import { awaitsReplacement, isCountedAsActive, isEvictionPending } from '../../lib/domain/workloads/replacement.ts'
 import { mayRunTwice, type OverlapSources } from '../machine-lifecycle/overlap.ts'
 import { limitsOf } from '../workloads/deployment/sizes.ts'
 import { type PodSet, REPLICA_FAILURE } from '../workloads/replica-set/plan.ts'

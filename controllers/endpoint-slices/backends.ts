@@ -2,8 +2,8 @@
 import { isIPv4 } from 'node:net'
 import type { EndpointSlice, Pod, Service } from '../../crds/kubernetes/index.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { hasLostContainers, isReady, isTerminal, servingPorts } from '../../lib/workloads/pod-state.ts'
-import { isLeavingMachine, isServing } from '../../lib/workloads/unit-state.ts'
+import { hasLostContainers, isReady, isTerminal, servingPorts } from '../../lib/domain/workloads/pod-state.ts'
+import { isLeavingMachine, isServing } from '../../lib/domain/workloads/unit-state.ts'
 
 export type Endpoint = EndpointSlice['endpoints'][number]
 export type Ports = NonNullable<EndpointSlice['ports']>

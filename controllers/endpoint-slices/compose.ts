@@ -5,9 +5,9 @@
  */
 import { ONE_OFF_LABEL } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod, Service } from '../../crds/kubernetes/index.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { isOnLostMachine } from '../../lib/workloads/pod-state.ts'
-import type { FindMachine } from '../../lib/workloads/reachability.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
+import { isOnLostMachine } from '../../lib/domain/workloads/pod-state.ts'
+import type { FindMachine } from '../../lib/domain/workloads/reachability.ts'
 import { type Backend, backendOfPod } from './backends.ts'
 import { withdrawIsolated } from './isolation.ts'
 

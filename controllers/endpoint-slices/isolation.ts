@@ -1,8 +1,8 @@
 /** Withdraws a Service's endpoints on machines that are isolated, or are rebooting. Pure. */
 import type { Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { isIsolated } from '../../crds/machine/network-isolation.ts'
-import type { FindMachine } from '../../lib/workloads/reachability.ts'
+import { isIsolated } from '../../lib/domain/machines/network-isolation.ts'
+import type { FindMachine } from '../../lib/domain/workloads/reachability.ts'
 import type { Backend } from './backends.ts'
 
 /** Includes the trial, because the readiness of a replica may still be that from before the reboot. */

@@ -14,16 +14,21 @@ import { distinctChanges, type Informer } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { CLAIMS, claimedHostsOf, readClaims, writeClaims } from '../../lib/ingress/claims.ts'
+import { CLAIMS, claimedHostsOf, readClaims, writeClaims } from '../../lib/domain/ingress/claims.ts'
 import {
   CLASS_NAME,
   CONTROLLER_NAME,
   type Ingress,
   type IngressClass,
   isOfOtherController,
-} from '../../lib/ingress/class.ts'
-import { type IngressVerdict, isHandledByBuiltInController, planIngresses, servicesOf } from '../../lib/ingress/plan.ts'
-import { createProblemReporter, REPEAT_MS } from '../../lib/ingress/report.ts'
+} from '../../lib/domain/ingress/class.ts'
+import {
+  type IngressVerdict,
+  isHandledByBuiltInController,
+  planIngresses,
+  servicesOf,
+} from '../../lib/domain/ingress/plan.ts'
+import { createProblemReporter, REPEAT_MS } from '../../lib/domain/ingress/report.ts'
 import { canForward } from '../load-balancer/plan.ts'
 import { AS_DEFAULT, defaultChange, findIngressProblems, type Proxies, summarizeProxies } from './plan.ts'
 

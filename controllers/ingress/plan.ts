@@ -3,17 +3,17 @@
 import type { Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { resolvePort } from '../../lib/ingress/backends.ts'
+import { resolvePort } from '../../lib/domain/ingress/backends.ts'
 import {
   AUTOMATIC_DEFAULT,
   CONTROLLER_NAME,
   INGRESS_READY,
   type IngressClass,
   IS_DEFAULT,
-} from '../../lib/ingress/class.ts'
-import { FIREWALL_BLOCKED, isExcluded } from '../../lib/ingress/machines.ts'
-import type { IngressVerdict } from '../../lib/ingress/plan.ts'
-import type { Problem } from '../../lib/ingress/problem.ts'
+} from '../../lib/domain/ingress/class.ts'
+import { FIREWALL_BLOCKED, isExcluded } from '../../lib/domain/ingress/machines.ts'
+import type { IngressVerdict } from '../../lib/domain/ingress/plan.ts'
+import type { Problem } from '../../lib/domain/ingress/problem.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import type { Host } from '../load-balancer/conflicts.ts'
 import { addressOf, preferConnected } from '../load-balancer/plan.ts'

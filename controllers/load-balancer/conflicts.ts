@@ -1,12 +1,12 @@
 /** Determines which ports of LoadBalancer Services are taken on a machine, and describes them. Pure. */
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { opensLoadBalancerPorts, PROXY_HOLDER } from '../../crds/kubernetes/load-balancer.ts'
-import { comparePortClaims, formatClaim } from '../../crds/kubernetes/port-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { INGRESS_PORTS, INGRESS_READY } from '../../lib/ingress/class.ts'
+import { INGRESS_PORTS, INGRESS_READY } from '../../lib/domain/ingress/class.ts'
+import { opensLoadBalancerPorts, PROXY_HOLDER } from '../../lib/domain/network/load-balancer.ts'
+import { comparePortClaims, formatClaim } from '../../lib/domain/ports/claims.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 

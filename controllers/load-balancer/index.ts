@@ -3,7 +3,6 @@
  * are taken. Its writes are idempotent.
  */
 import { Service } from '../../crds/kubernetes/index.ts'
-import { findPortsError, PORT_IN_USE } from '../../crds/kubernetes/load-balancer.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
@@ -17,6 +16,7 @@ import {
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { findPortsError, PORT_IN_USE } from '../../lib/domain/network/load-balancer.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { runsIngressProxy } from './conflicts.ts'
 import { addressOf, buildConditions, canForward, plan, type StatusUpdate } from './plan.ts'

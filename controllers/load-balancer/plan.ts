@@ -1,13 +1,13 @@
 /** Computes the status of LoadBalancer Services: the addresses of the machines that serve all of their ports. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { findPortsError, PORT_IN_USE, PORTS_ERROR } from '../../crds/kubernetes/load-balancer.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import { setCondition } from '../../lib/controller/conditions.ts'
+import { isIsolated } from '../../lib/domain/machines/network-isolation.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
+import { findPortsError, PORT_IN_USE, PORTS_ERROR } from '../../lib/domain/network/load-balancer.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { describeConflicts, findConflicts, type Host } from './conflicts.ts'
 
 type Conditions = NonNullable<NonNullable<Service['status']>['conditions']>

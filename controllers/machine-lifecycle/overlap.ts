@@ -1,9 +1,9 @@
 /** Decides whether a pod of a lost machine may run beside its replacement. */
 import type { Deployment, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import type { Informer } from '../../lib/client/informer.ts'
-import { findUnmountedData } from '../../lib/workloads/container-files.ts'
-import { isReplica } from '../../lib/workloads/replacement.ts'
-import { listDataHostPaths, writableVolumes } from '../../lib/workloads/writable-volumes.ts'
+import { findUnmountedData } from '../../lib/domain/workloads/container-files.ts'
+import { isReplica } from '../../lib/domain/workloads/replacement.ts'
+import { listDataHostPaths, writableVolumes } from '../../lib/domain/workloads/writable-volumes.ts'
 import { workloadKey } from '../drain/last-replica.ts'
 import { limitsOf } from '../workloads/deployment/sizes.ts'
 

@@ -2,11 +2,11 @@
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { finalizersForBinding, hasStoppedFinalizer } from '../../crds/unit/unit-exclusive.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { finalizersForBinding, hasStoppedFinalizer } from '../../lib/domain/workloads/unit-exclusive.ts'
+import { machinesOfUnit } from '../../lib/domain/workloads/unit-state.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import { machinesOfUnit } from '../../lib/workloads/unit-state.ts'
 
 export interface Observed {
   readonly machines: readonly Readonly<Machine>[]

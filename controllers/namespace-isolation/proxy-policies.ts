@@ -1,9 +1,9 @@
 /** Plans the NetworkPolicies that admit the ingress proxies to the isolated pods of one namespace. Pure. */
 import type { NetworkPolicy, Service } from '../../crds/kubernetes/index.ts'
-import { ADMIT_PROXIES, isProxyPolicy, proxyPolicyName } from '../../crds/kubernetes/namespace-isolation.ts'
-import { selectIngressPolicies } from '../../lib/diagnosis/network-policy.ts'
-import { listServiceBackends, resolvePort } from '../../lib/ingress/backends.ts'
-import { type Ingress, type IngressClass, isOfBuiltInClass } from '../../lib/ingress/class.ts'
+import { selectIngressPolicies } from '../../lib/domain/diagnosis/network-policy.ts'
+import { listServiceBackends, resolvePort } from '../../lib/domain/ingress/backends.ts'
+import { type Ingress, type IngressClass, isOfBuiltInClass } from '../../lib/domain/ingress/class.ts'
+import { ADMIT_PROXIES, isProxyPolicy, proxyPolicyName } from '../../lib/domain/network/namespace-isolation.ts'
 
 export type PolicySpec = NonNullable<NetworkPolicy['spec']>
 

@@ -3,6 +3,7 @@ import { LINK_SYMPTOMS, PROBED_PEERS } from '../../crds/machine/isolation.ts'
 import type { Isolation, PeerLink } from '../../crds/machine/isolation-fields.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { describeFault, findDiskFailure } from '../../crds/machine/machine-faults.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 import {
   findDisconnection,
   isIsolated,
@@ -10,9 +11,8 @@ import {
   NETWORK_READY,
   PEERS_REACHABLE,
   PEERS_UNREACHABLE,
-} from '../../crds/machine/network-isolation.ts'
-import { findCondition } from '../../lib/controller/conditions.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+} from '../../lib/domain/machines/network-isolation.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { isMarkedUnknown } from '../machine-lifecycle/plan.ts'
 import { REBOOT_LOCK_ANNOTATION } from '../update/reboot-lock.ts'
 

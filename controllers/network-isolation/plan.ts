@@ -2,8 +2,8 @@
 import { isOutOfService, REPAIRED_ANNOTATION } from '../../crds/machine/isolation.ts'
 import type { Isolation } from '../../crds/machine/isolation-fields.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { NETWORK_UNAVAILABLE, PEERS_REACHABLE } from '../../crds/machine/network-isolation.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { NETWORK_UNAVAILABLE, PEERS_REACHABLE } from '../../lib/domain/machines/network-isolation.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import { type ConnectivityReport, type Fault, findFaults } from './faults.ts'
 

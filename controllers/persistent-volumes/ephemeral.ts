@@ -1,13 +1,13 @@
 /** Creates the claim of each `ephemeral` volume. The pod owns the claim, so the garbage collector deletes it with the pod. */
 import type { Logger } from 'pino'
 import { PersistentVolumeClaim, type Pod } from '../../crds/kubernetes/index.ts'
-import { ephemeralClaimName, isOwnedByPod } from '../../crds/kubernetes/pod/sources.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiWriter, Draft } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
-import { isActive } from '../../lib/workloads/pod-state.ts'
+import { ephemeralClaimName, isOwnedByPod } from '../../lib/domain/workloads/pod-sources.ts'
+import { isActive } from '../../lib/domain/workloads/pod-state.ts'
 
 interface Options {
   readonly client: Pick<ApiWriter, 'create'>

@@ -4,11 +4,9 @@
  */
 
 import type { Logger } from 'pino'
-import { RESTORES_NAMESPACE, readRestores } from '../../crds/backup/server-restores.ts'
 import { Namespace } from '../../crds/index.ts'
 import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/kubernetes/index.ts'
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
-import { DELETED_IN_USE } from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import {
   claimKeyOf,
@@ -22,8 +20,10 @@ import { createInformer, distinctChanges, type Informer, keyOf } from '../../lib
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
-import { createReportWait } from '../../lib/data-copies/report-wait.ts'
+import { RESTORES_NAMESPACE, readRestores } from '../../lib/domain/backups/server-restores.ts'
+import { type Copy, ownerKey } from '../../lib/domain/data-copies/copies.ts'
+import { DELETED_IN_USE } from '../../lib/domain/data-copies/deleted-claims.ts'
+import { createReportWait } from '../../lib/domain/data-copies/report-wait.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { createEphemeralClaims, hasEphemeralVolume } from './ephemeral.ts'

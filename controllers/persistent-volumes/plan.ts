@@ -1,15 +1,7 @@
 /** Decides how a PersistentVolumeClaim gets its volume, and what happens to a volume without a claim. Pure. */
 
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
-import {
-  DELETED_IN_USE,
-  isDeletedInUse,
-  needsDeletionMark,
-  RELEASE_TIME,
-  UNDO_PERIOD_MS,
-} from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import {
   claimKeyOf,
   DIRECTORY_MACHINE,
@@ -30,8 +22,16 @@ import { KEEP_UNTIL, PREVIOUS_RECLAIM_POLICY } from '../../crds/machine/volume-t
 import type { Draft } from '../../lib/client/client.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
-import { type Copy, isUnknownData, mayBeUnknownData } from '../../lib/data-copies/copies.ts'
-import { isTerminal } from '../../lib/workloads/pod-state.ts'
+import { type Copy, isUnknownData, mayBeUnknownData } from '../../lib/domain/data-copies/copies.ts'
+import {
+  DELETED_IN_USE,
+  isDeletedInUse,
+  needsDeletionMark,
+  RELEASE_TIME,
+  UNDO_PERIOD_MS,
+} from '../../lib/domain/data-copies/deleted-claims.ts'
+import { isReachableFrom } from '../../lib/domain/data-copies/volume-affinity.ts'
+import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import {
   assignVolumes,
   BINDING_MODE,

@@ -1,6 +1,6 @@
 /** Finds the one eviction that improves the fleet most. */
 
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import type { SimulatedFleet } from '../simulated-fleet.ts'
 import { exceeds, ZERO_COST } from './cost.ts'
 import { type Group, type Move, simulateMove } from './move.ts'

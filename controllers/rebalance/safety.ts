@@ -1,10 +1,10 @@
 /** Decides whether a move is safe. A rebalance is optional, so it risks neither data nor availability. */
 
-import { hasDurableState } from '../../crds/backup/state-directories.ts'
 import { Deployment, PersistentVolume, PersistentVolumeClaim, type Pod } from '../../crds/index.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
-import { findUnmountedData } from '../../lib/workloads/container-files.ts'
-import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
+import { hasDurableState } from '../../lib/domain/backups/state-directories.ts'
+import { findUnmountedData } from '../../lib/domain/workloads/container-files.ts'
+import { writableVolumes } from '../../lib/domain/workloads/writable-volumes.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { isWorkloadAvailable, type SimulatedFleet, type Workload } from '../simulated-fleet.ts'
 import type { Move } from './move.ts'

@@ -3,14 +3,14 @@ import type { RestoreTestStatus } from '../../crds/backup/restore-test.ts'
 import { Pod } from '../../crds/kubernetes/index.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
-import { errorMessage } from '../../lib/util/errors.ts'
 import {
   type ClaimScope,
   type ClaimUser,
   findClaimUsers,
   WORKLOAD_KINDS,
   type Workload,
-} from '../../lib/workloads/claim-groups.ts'
+} from '../../lib/domain/workloads/claim-groups.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
 import { buildIsolatedPod, findContainer } from './isolated-pod.ts'
 import { FILES_ONLY_ADVICE, failed, type Plan } from './plan.ts'
 

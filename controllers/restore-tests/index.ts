@@ -5,13 +5,6 @@ import { type BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup
 import { listCoveredNames, templateKey } from '../../crds/backup/replica-backups.ts'
 import { RestoreTest, type RestoreTestStatus } from '../../crds/backup/restore-test.ts'
 import {
-  isTestAssigned,
-  isTestFinished,
-  testedSources,
-  testHistory,
-  testTimeMs,
-} from '../../crds/backup/restore-test-history.ts'
-import {
   type BackupSource,
   backupNamePrefix,
   backupSourceKey,
@@ -33,8 +26,15 @@ import {
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import {
+  isTestAssigned,
+  isTestFinished,
+  testedSources,
+  testHistory,
+  testTimeMs,
+} from '../../lib/domain/backups/restore-test-history.ts'
+import { NOT_ENABLED } from '../../lib/domain/restic/repository.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
-import { NOT_ENABLED } from '../../lib/restic/repository.ts'
 import { type Context as BackupContext, findCurrentCopy, findSubject } from '../backups/subjects.ts'
 import { addIsolatedPod } from './application.ts'
 import { failed, type Observed, pending, planTest, superviseTest } from './plan.ts'

@@ -1,7 +1,7 @@
 /** Derives the pod in which a restore test's command runs from the application's pod. Pure. */
 import type { TestedBackup } from '../../crds/backup/restore-test.ts'
 import { Pod } from '../../crds/kubernetes/index.ts'
-import type { ClaimUser } from '../../lib/workloads/claim-groups.ts'
+import type { ClaimUser } from '../../lib/domain/workloads/claim-groups.ts'
 
 type Container = Pod['spec']['containers'][number]
 type Volume = NonNullable<Pod['spec']['volumes']>[number]

@@ -1,7 +1,5 @@
 /** Decides what a restore test restores, where it runs, and when it has lost its machine. Pure. */
 
-import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
-import { acceptEmptyCommand, describeEmptiness, findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
 import { isReplicaBackup, listCoveredNames } from '../../crds/backup/replica-backups.ts'
 import {
   DEFAULT_COMMAND_TIMEOUT_SECONDS,
@@ -10,11 +8,13 @@ import {
   type RestoreTestStatus,
   type TestedBackup,
 } from '../../crds/backup/restore-test.ts'
-import { requestedSource } from '../../crds/backup/restore-test-history.ts'
 import { type BackupSource, sourceKey, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { findSetMember, setSources } from '../../lib/domain/backups/backup-set.ts'
+import { acceptEmptyCommand, describeEmptiness, findSuddenlyEmpty } from '../../lib/domain/backups/empty-backups.ts'
+import { requestedSource } from '../../lib/domain/backups/restore-test-history.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
 
 type Test = Readonly<RestoreTest>
 type Backup = Readonly<VolumeBackup>

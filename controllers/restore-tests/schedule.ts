@@ -1,9 +1,14 @@
 /** When restore tests are due, and which finished ones are kept. Pure. */
 import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import type { RestoreTest } from '../../crds/backup/restore-test.ts'
-import { findDecisiveTests, isTestFinished, testHistory, testTimeMs } from '../../crds/backup/restore-test-history.ts'
 import type { BackupSource } from '../../crds/backup/volume-backup.ts'
-import { nextRunMs } from '../../lib/backups/schedule.ts'
+import {
+  findDecisiveTests,
+  isTestFinished,
+  testHistory,
+  testTimeMs,
+} from '../../lib/domain/backups/restore-test-history.ts'
+import { nextRunMs } from '../../lib/domain/backups/schedule.ts'
 
 type Test = Readonly<RestoreTest>
 

@@ -5,8 +5,8 @@ import { CONFIG_HASH, isComposeObject, SERVICE_LABEL, toTemplateKey } from '../.
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { MACHINE_SPREAD } from '../../crds/kubernetes/node-labels.ts'
 import { unmergedRequirements } from '../../crds/kubernetes/pod/label-keys.ts'
-import { PRESSURES, toleratesPressure } from '../../crds/machine/machine-pressure.ts'
-import { replicaKey, successionKey } from '../../lib/workloads/container-files.ts'
+import { PRESSURES, toleratesPressure } from '../../lib/domain/machines/pressure.ts'
+import { replicaKey, successionKey } from '../../lib/domain/workloads/container-files.ts'
 import { POD_TEMPLATE_HASH } from '../workloads/shared/template-hash.ts'
 import { matchesPodSelector } from './rules/placed-pods.ts'
 import type {

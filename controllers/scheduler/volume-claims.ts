@@ -1,10 +1,10 @@
 /** Translates a pod's PersistentVolumeClaims into placement constraints. */
 
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
-import { ephemeralClaimName, isOwnedByPod, volumeClaimName } from '../../crds/kubernetes/pod/sources.ts'
-import { affinityTerms } from '../../crds/machine/volume-affinity.ts'
 import { heldBy, NEWER_COPY, SAME_MACHINE_AS } from '../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../lib/client/informer.ts'
+import { affinityTerms } from '../../lib/domain/data-copies/volume-affinity.ts'
+import { ephemeralClaimName, isOwnedByPod, volumeClaimName } from '../../lib/domain/workloads/pod-sources.ts'
 import {
   candidatesFor,
   isDelayed,

@@ -5,11 +5,8 @@
  */
 
 import type { Logger } from 'pino'
-import { hasSecureDefaults, SETTINGS_NAMESPACE } from '../../crds/access/fleet-settings.ts'
 import { Namespace, type Pod, type Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { NETWORK_READY } from '../../crds/machine/network-isolation.ts'
-import { PENDING_SWITCH_ANNOTATION } from '../../crds/subnet/backend.ts'
 import { publishedServiceRange } from '../../crds/subnet/service-range.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
@@ -19,9 +16,12 @@ import { createInformer, distinctChanges, filterSubscription, type Informer } fr
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { ROOT_NAME } from '../../lib/network/root-subnet.ts'
+import { hasSecureDefaults, SETTINGS_NAMESPACE } from '../../lib/domain/access/fleet-settings.ts'
+import { NETWORK_READY } from '../../lib/domain/machines/network-isolation.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
+import { PENDING_SWITCH_ANNOTATION } from '../../lib/domain/network/backend.ts'
+import { ROOT_NAME } from '../../lib/domain/network/root-subnet.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { type Action, canExpire, machineStateOf, plan } from './plan.ts'
 
 export interface SubnetOptions {

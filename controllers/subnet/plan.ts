@@ -2,10 +2,12 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { isIsolated, NETWORK_READY } from '../../crds/machine/network-isolation.ts'
-import { describeBackend, readPendingSwitch } from '../../crds/subnet/backend.ts'
 import { contains, type Ipv4Range, overlap, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
+import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
+import { isIsolated, NETWORK_READY } from '../../lib/domain/machines/network-isolation.ts'
+import { describeBackend, readPendingSwitch } from '../../lib/domain/network/backend.ts'
+import { choosePodRange } from '../../lib/domain/network/root-subnet.ts'
 import {
   freeBlocks,
   type Lease,
@@ -13,11 +15,9 @@ import {
   readSubnets,
   type SubnetAnalysis,
   type SubnetProblem,
-} from '../../crds/subnet/subnet-network.ts'
-import { readWireguard } from '../../crds/subnet/wireguard.ts'
-import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
-import { choosePodRange } from '../../lib/network/root-subnet.ts'
-import { describeWait, findBlockers, SWITCH_PENDING } from '../../lib/network/wireguard-switch.ts'
+} from '../../lib/domain/network/subnet-network.ts'
+import { readWireguard } from '../../lib/domain/network/wireguard.ts'
+import { describeWait, findBlockers, SWITCH_PENDING } from '../../lib/domain/network/wireguard-switch.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 
 export interface Observed {

@@ -3,7 +3,7 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { DEADLINE_EXCEEDED, PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import type { RolloutStatus } from '../../crds/unit/unit-rollout.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import { isUnitAvailable } from '../../lib/domain/workloads/unit-state.ts'
 import type { Member, Rollout } from './rollout.ts'
 
 /** As for a Deployment. */

@@ -1,7 +1,7 @@
 /** In-memory state of sets. A new leader starts empty, which can slow a rollout but never speeds it up. */
 import type { Unit } from '../../crds/unit/unit.ts'
+import { isUnitAvailable } from '../../lib/domain/workloads/unit-state.ts'
 import type { Clock } from '../../lib/time/clock.ts'
-import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 
 /**
  * Tracks how long instances have been healthy. systemd reports a simple service as active before its program has run,

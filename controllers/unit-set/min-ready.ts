@@ -2,9 +2,9 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { probeFailureSeconds } from '../../lib/workloads/probe-timing.ts'
-import { restartHash } from '../../lib/workloads/unit-hash.ts'
-import { isServing, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import { probeFailureSeconds } from '../../lib/domain/workloads/probe-timing.ts'
+import { restartHash } from '../../lib/domain/workloads/unit-hash.ts'
+import { isServing, isUnitAvailable } from '../../lib/domain/workloads/unit-state.ts'
 import type { Spec } from './instances.ts'
 
 /** Marks an instance whose last update changed the probe of a running process. */

@@ -1,16 +1,20 @@
 /** Plans the changes to a parent's instances and its status. Pure and deterministic. */
 import { isDeepStrictEqual } from 'node:util'
-import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { checkUnitName } from '../../crds/unit/unit-name.ts'
-import { findUnfinishedRestart, readRestartStamp, withRestartStamp } from '../../crds/unit/unit-restart.ts'
 import { INSTANCE_OF, isGlobal, isParent } from '../../crds/unit/unit-set.ts'
+import { maxUnavailableOf } from '../../lib/domain/workloads/max-unavailable.ts'
+import {
+  findUnfinishedRestart,
+  readRestartStamp,
+  withRestartStamp,
+} from '../../lib/domain/workloads/unit-restart-request.ts'
 import {
   isActive,
   isExitedOrSkipped,
   isUnitAvailable,
   PREVIOUSLY_EXITED_ANNOTATION,
-} from '../../lib/workloads/unit-state.ts'
+} from '../../lib/domain/workloads/unit-state.ts'
 import { byKey, type Instance, instancesOf, type Spec, withBinding, withoutRolledFields } from './instances.ts'
 import { type AvailableTimes, inheritsReadiness, minReadyMs, PROBE_CHANGED_ANNOTATION } from './min-ready.ts'
 import { type Member, planRollout, type Routing } from './rollout.ts'

@@ -5,13 +5,13 @@ import type { Service } from '../../crds/kubernetes/service.ts'
 import { MOVED_FROM } from '../../crds/machine/drain.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, READY } from '../../crds/unit/unit-conditions.ts'
-import { findUnfinishedRestart } from '../../crds/unit/unit-restart.ts'
 import { isGlobal } from '../../crds/unit/unit-set.ts'
 import { readXFleet } from '../../crds/unit/x-fleet.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { isBetweenRuns } from '../../lib/workloads/periodic-units.ts'
-import { type FindMachine, isUnitCutOff } from '../../lib/workloads/reachability.ts'
-import { describeLostPorts } from '../../lib/workloads/unit-ports.ts'
+import { isBetweenRuns } from '../../lib/domain/workloads/periodic-units.ts'
+import { type FindMachine, isUnitCutOff } from '../../lib/domain/workloads/reachability.ts'
+import { describeLostPorts } from '../../lib/domain/workloads/unit-ports.ts'
+import { findUnfinishedRestart } from '../../lib/domain/workloads/unit-restart-request.ts'
 import {
   failure,
   isExitedOrSkipped,
@@ -19,7 +19,7 @@ import {
   isRunningUnready,
   isUnitAvailable,
   unschedulableReason,
-} from '../../lib/workloads/unit-state.ts'
+} from '../../lib/domain/workloads/unit-state.ts'
 import { type Instance, isUpToDate } from './instances.ts'
 
 export interface Member {

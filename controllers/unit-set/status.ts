@@ -2,18 +2,18 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { BLOCKED, DEADLINE_EXCEEDED, PROGRESSING } from '../../crds/unit/unit-conditions.ts'
-import { findUnfinishedRestart, type Restart } from '../../crds/unit/unit-restart.ts'
 import type { RolloutStatus } from '../../crds/unit/unit-rollout.ts'
 import { isGlobal, isParent } from '../../crds/unit/unit-set.ts'
 import { findCondition, hasSameCondition, type NewCondition } from '../../lib/controller/conditions.ts'
-import { abbreviateList } from '../../lib/util/text.ts'
+import { findUnfinishedRestart, type Restart } from '../../lib/domain/workloads/unit-restart-request.ts'
 import {
   failure,
   isActive,
   isExitedOrSkipped,
   isUnitAvailable,
   unschedulableReason,
-} from '../../lib/workloads/unit-state.ts'
+} from '../../lib/domain/workloads/unit-state.ts'
+import { abbreviateList } from '../../lib/util/text.ts'
 import { deadlineSeconds, isDeadlineExceeded, trackProgress } from './deadline.ts'
 import type { Instance } from './instances.ts'
 import { isPresent, type Member, type Rollout } from './rollout.ts'

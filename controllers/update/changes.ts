@@ -1,9 +1,9 @@
 /** Plans the writes to a policy's Machines, with and without a reboot lock. Pure. */
 
 import type { Machine } from '../../crds/machine/machine.ts'
-import { releaseOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { REBOOTING_PHASES } from '../../lib/update/rebooting.ts'
+import { REBOOTING_PHASES } from '../../lib/domain/update/rebooting.ts'
+import { releaseOf } from '../../lib/domain/update/release.ts'
 import type { PolicyLimits } from './limits.ts'
 import { buildChange, type Change } from './machine-change.ts'
 import {

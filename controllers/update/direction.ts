@@ -4,12 +4,12 @@
  */
 
 import type { Machine } from '../../crds/machine/machine.ts'
-import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
-import { failedBootsApproval } from '../../crds/update-policy/failed-boots-approval.ts'
-import { isSameRelease, type Release, releaseOf, sourceOf } from '../../crds/update-policy/release.ts'
-import { approvedFailures, failuresApproval, rollbackApproval } from '../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { coversRelease } from '../../lib/update/members.ts'
+import { approvedFailures, failuresApproval, rollbackApproval } from '../../lib/domain/update/approvals.ts'
+import { failedBootsApproval } from '../../lib/domain/update/failed-boots-approval.ts'
+import { coversRelease } from '../../lib/domain/update/members.ts'
+import { isSameRelease, type Release, releaseOf, sourceOf } from '../../lib/domain/update/release.ts'
+import { maxUnavailableOf } from '../../lib/domain/workloads/max-unavailable.ts'
 
 type Status = NonNullable<UpdatePolicy['status']>
 

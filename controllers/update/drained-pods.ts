@@ -5,10 +5,10 @@
  */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { AWAITED_PODS } from '../../crds/update-policy/reboot-locks.ts'
+import { AWAITED_PODS } from '../../lib/domain/update/reboot-locks.ts'
+import { controllerKind, controllerUid } from '../../lib/domain/workloads/owner-references.ts'
+import { isActive, isPodAvailable } from '../../lib/domain/workloads/pod-state.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import { controllerKind, controllerUid } from '../../lib/workloads/owner-references.ts'
-import { isActive, isPodAvailable } from '../../lib/workloads/pod-state.ts'
 
 /** Machine annotation: the controller UID of each pod that was ready before the drain, separated by commas. */
 export const DRAINED_OWNERS = 'flotilla.dev/update-drained'

@@ -1,9 +1,9 @@
 /** Resolves a policy's timeouts and limits. Pure. */
 import { durationOr } from '../../crds/kind/duration.ts'
-import { strategyOf } from '../../crds/update-policy/reboot-locks.ts'
 import { evaluateWindows } from '../../crds/update-policy/reboot-windows.ts'
 import { UPDATE_DEFAULTS, type UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { validatePolicySpec } from '../../crds/update-policy/update-policy-check.ts'
+import { strategyOf } from '../../lib/domain/update/reboot-locks.ts'
 import { REBOOT_DEADLINE_MS, type RebootLockRules } from './reboot-lock.ts'
 
 export interface PolicyLimits extends RebootLockRules {

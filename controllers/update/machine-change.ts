@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
-import { REBOOTING_PHASES } from '../../lib/update/rebooting.ts'
+import { REBOOTING_PHASES } from '../../lib/domain/update/rebooting.ts'
 import { type Desired, type MachinePatch, REBOOT_LOCK_ANNOTATION, restoreMachine } from './reboot-lock.ts'
 
 export interface Change {

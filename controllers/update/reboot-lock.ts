@@ -3,14 +3,14 @@
  * recorded on the Machine, so any controller can continue or undo it. Pure.
  */
 import { DRAINED, drainTaint, isDraining, withDrain, withoutDrain } from '../../crds/machine/drain.ts'
-import { hasActiveRequest, hasFailedRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { AWAITED_PODS, type Grant, holderOf, REBOOT_BLOCKED } from '../../crds/update-policy/reboot-locks.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { needsReboot, type Phase } from '../../lib/update/members.ts'
-import { REBOOTING_PHASES } from '../../lib/update/rebooting.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { hasActiveRequest, hasFailedRequest } from '../../lib/domain/machines/drain-request.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
+import { needsReboot, type Phase } from '../../lib/domain/update/members.ts'
+import { AWAITED_PODS, type Grant, holderOf, REBOOT_BLOCKED } from '../../lib/domain/update/reboot-locks.ts'
+import { REBOOTING_PHASES } from '../../lib/domain/update/rebooting.ts'
 import { awaitedPods, awaitedPodsPatch, DRAINED_OWNERS, drainedOwners, type ListPods } from './drained-pods.ts'
 
 /** Machine annotation: when its reboot lock began. */

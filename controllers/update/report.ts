@@ -1,15 +1,15 @@
 /** Builds the status and the Events of a policy. Pure. */
 import type { Condition } from '../../crds/kind/metadata.ts'
-import { REBOOT_BLOCKED } from '../../crds/update-policy/reboot-locks.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
-import { CHANNEL_READY, releaseOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
+import { hasPendingRebootRequest, isAhead, releaseName } from '../../lib/domain/update/members.ts'
+import { REBOOT_BLOCKED } from '../../lib/domain/update/reboot-locks.ts'
+import { CHANNEL_READY, releaseOf } from '../../lib/domain/update/release.ts'
 import { formatTime } from '../../lib/time/format.ts'
-import { hasPendingRebootRequest, isAhead, releaseName } from '../../lib/update/members.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import type { Rollout } from './rollout.ts'
 
 export type Status = NonNullable<UpdatePolicy['status']>

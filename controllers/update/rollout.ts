@@ -1,8 +1,13 @@
 /** Plans one policy: which machines keep, lose or get a reboot lock, and the writes to each. Pure. */
 
 import { createHash } from 'node:crypto'
-import { hasActiveRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
+import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { hasActiveRequest } from '../../lib/domain/machines/drain-request.ts'
+import { isMachineReady } from '../../lib/domain/machines/state.ts'
+import { coversRelease, isAhead, releaseName } from '../../lib/domain/update/members.ts'
+import { createDisruptionLimiter, findUnavailable, type Servers } from '../../lib/domain/update/reboot-limiter.ts'
 import {
   type Grant,
   holderOf,
@@ -10,16 +15,11 @@ import {
   rebootLocksOf,
   strategyOf,
   UPGRADE_IN_PROGRESS,
-} from '../../crds/update-policy/reboot-locks.ts'
-import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
-import { type Release, releaseOf } from '../../crds/update-policy/release.ts'
-import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { coversRelease, isAhead, releaseName } from '../../lib/update/members.ts'
-import { createDisruptionLimiter, findUnavailable, type Servers } from '../../lib/update/reboot-limiter.ts'
-import type { Membership } from '../../lib/update/reboot-membership.ts'
-import { REBOOTING_PHASES } from '../../lib/update/rebooting.ts'
-import { computeProgress, type Member, type Progress } from '../../lib/update/stages.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+} from '../../lib/domain/update/reboot-locks.ts'
+import type { Membership } from '../../lib/domain/update/reboot-membership.ts'
+import { REBOOTING_PHASES } from '../../lib/domain/update/rebooting.ts'
+import { type Release, releaseOf } from '../../lib/domain/update/release.ts'
+import { computeProgress, type Member, type Progress } from '../../lib/domain/update/stages.ts'
 import { planIdleChanges, planLockHolderChanges } from './changes.ts'
 import { decideDirection, type Failure, type RolloutDirection } from './direction.ts'
 import type { ListPods } from './drained-pods.ts'

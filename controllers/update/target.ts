@@ -1,17 +1,17 @@
 /** Determines the target release of each machine from the rollout's direction. Pure. */
 import type { Machine } from '../../crds/machine/machine.ts'
-import { type Grant, isRebootOff, wantsReboot } from '../../crds/update-policy/reboot-locks.ts'
-import { type Release, releaseOf } from '../../crds/update-policy/release.ts'
-import { rollbackApproval } from '../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
+import { rollbackApproval } from '../../lib/domain/update/approvals.ts'
 import {
   AWAITING_LOCK_PHASES,
   getRollbackState,
   getUpdateState,
   isAhead,
   type UpdateState,
-} from '../../lib/update/members.ts'
-import type { Member } from '../../lib/update/stages.ts'
+} from '../../lib/domain/update/members.ts'
+import { type Grant, isRebootOff, wantsReboot } from '../../lib/domain/update/reboot-locks.ts'
+import { type Release, releaseOf } from '../../lib/domain/update/release.ts'
+import type { Member } from '../../lib/domain/update/stages.ts'
 import type { RolloutDirection } from './direction.ts'
 import type { PolicyLimits } from './limits.ts'
 import type { Desired } from './reboot-lock.ts'

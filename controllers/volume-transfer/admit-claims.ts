@@ -8,9 +8,9 @@ import {
   type TransferStatus,
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
-import { isDiskAbsent } from '../../lib/data-copies/copies.ts'
-import { findUnmountedData } from '../../lib/workloads/container-files.ts'
-import { isActive } from '../../lib/workloads/pod-state.ts'
+import { isDiskAbsent } from '../../lib/domain/data-copies/copies.ts'
+import { findUnmountedData } from '../../lib/domain/workloads/container-files.ts'
+import { isActive } from '../../lib/domain/workloads/pod-state.ts'
 import type { Refusal } from './choose-machine.ts'
 import { CANCELED, findMemberFailure, findRefusal } from './failures.ts'
 import { findKeptVolumeRefusal, findRevertedVolume } from './kept-volumes.ts'

@@ -1,5 +1,5 @@
 /** Checks whether a Unit's transfer can succeed, and decides which units it holds and where their state goes. Pure. */
-import { isWithin, STATE_ROOT, stateDirectories } from '../../crds/backup/state-directories.ts'
+
 import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import {
@@ -10,9 +10,17 @@ import {
 } from '../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
-import { type Copy, isAvailable, isDiskAbsent, isDisowned, isKept, isLost } from '../../lib/data-copies/copies.ts'
-import { homeOfUnit } from '../../lib/data-copies/movable.ts'
-import { findRevertObstacle } from '../../lib/data-copies/revert.ts'
+import { isWithin, STATE_ROOT, stateDirectories } from '../../lib/domain/backups/state-directories.ts'
+import {
+  type Copy,
+  isAvailable,
+  isDiskAbsent,
+  isDisowned,
+  isKept,
+  isLost,
+} from '../../lib/domain/data-copies/copies.ts'
+import { homeOfUnit } from '../../lib/domain/data-copies/movable.ts'
+import { findRevertObstacle } from '../../lib/domain/data-copies/revert.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import type { Refusal } from './choose-machine.ts'
 import { describeRival, findRefusal } from './failures.ts'

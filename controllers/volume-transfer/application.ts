@@ -1,6 +1,6 @@
 /** Defines the application that a transfer of claims treats as a whole. Pure. */
-import { affinityTerms } from '../../crds/machine/volume-affinity.ts'
-import { type ClaimGroup, type ClaimUser, findClaimGroup } from '../../lib/workloads/claim-groups.ts'
+import { affinityTerms } from '../../lib/domain/data-copies/volume-affinity.ts'
+import { type ClaimGroup, type ClaimUser, findClaimGroup } from '../../lib/domain/workloads/claim-groups.ts'
 import { boundVolume, type Observed } from './observed.ts'
 
 /** The claims that must be on one machine with these, and their users. Network storage ties no pods together. */

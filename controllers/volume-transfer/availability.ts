@@ -1,7 +1,7 @@
 /** Delays the stop of a moving application while its other replicas cannot cover for it. Pure. */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isFinished, transferOperation } from '../../crds/machine/volume-transfer.ts'
-import { isActive, isUnschedulable } from '../../lib/workloads/pod-state.ts'
+import { isActive, isUnschedulable } from '../../lib/domain/workloads/pod-state.ts'
 import { createBudget } from '../drain/budget.ts'
 import { createLastReplicaGuard } from '../drain/last-replica.ts'
 import { findMemberUids, findTransfer, type Members, type Observed, phaseAgeMs, type Transfer } from './observed.ts'

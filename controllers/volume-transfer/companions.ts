@@ -1,9 +1,10 @@
 /** Decides which other claims a transfer must include, so that the application's data stays consistent. Pure. */
-import { findSetMember } from '../../crds/backup/backup-set.ts'
+
 import { findReceiverName, isBackupOf } from '../../crds/backup/replica-backups.ts'
 import { completedBackups, sourceKey } from '../../crds/backup/volume-backup.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
+import { findSetMember } from '../../lib/domain/backups/backup-set.ts'
 import { findApplication } from './application.ts'
 import { findContemporaries, findKeptVolume, findRevertedVolume } from './kept-volumes.ts'
 import { SEPARATION } from './member-transfers.ts'

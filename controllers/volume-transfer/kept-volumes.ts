@@ -2,11 +2,11 @@
 
 import { sourceKey } from '../../crds/backup/volume-backup.ts'
 import type { PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
-import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { type ClaimVolume, listSwitchedTogether, transferTarget } from '../../crds/machine/volume-transfer.ts'
-import { listReleasedCopies } from '../../lib/data-copies/contemporaries.ts'
-import { type Copy, isKept, ownerKey } from '../../lib/data-copies/copies.ts'
+import { listReleasedCopies } from '../../lib/domain/data-copies/contemporaries.ts'
+import { type Copy, isKept, ownerKey } from '../../lib/domain/data-copies/copies.ts'
+import { isReachableFrom } from '../../lib/domain/data-copies/volume-affinity.ts'
 import { directoryFor } from '../persistent-volumes/plan.ts'
 import { findApplication } from './application.ts'
 import {

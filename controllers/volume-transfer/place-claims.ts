@@ -1,10 +1,10 @@
 /** Finds a machine on which an application can run with all of its volumes after a group of transfers. Pure. */
 
 import type { PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
-import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { isFinished, transferOperation } from '../../crds/machine/volume-transfer.ts'
-import type { ClaimUser } from '../../lib/workloads/claim-groups.ts'
+import { isReachableFrom } from '../../lib/domain/data-copies/volume-affinity.ts'
+import type { ClaimUser } from '../../lib/domain/workloads/claim-groups.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { podAffinity } from '../scheduler/rules/pod-affinity.ts'
 import { podSpread } from '../scheduler/rules/pod-spread.ts'

@@ -2,7 +2,7 @@
 import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isGlobal } from '../../crds/unit/unit-set.ts'
-import { homeOfUnit } from '../../lib/data-copies/movable.ts'
+import { homeOfUnit } from '../../lib/domain/data-copies/movable.ts'
 import { getPlacementRequest } from '../scheduler/rules/placement-request.ts'
 import { buildCluster, diagnoseIn } from '../scheduler/simulate.ts'
 import { chooseMachine, type Placement, type Refusal } from './choose-machine.ts'

@@ -12,9 +12,9 @@ import {
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import type { Copy } from '../../lib/data-copies/copies.ts'
+import type { Copy } from '../../lib/domain/data-copies/copies.ts'
+import { mayBeRepelled } from '../../lib/domain/workloads/other-members.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
-import { mayBeRepelled } from '../../lib/workloads/other-members.ts'
 import { claimNames } from '../scheduler/volume-claims.ts'
 import { apply, type Context } from './apply.ts'
 import type { TransferRequest } from './member-transfers.ts'

@@ -6,8 +6,8 @@
  */
 import { findReplicaMembership, type Membership, memberClaimName } from '../../crds/kubernetes/replicated-claims.ts'
 import { directoryMachine, restoredRevision } from '../../crds/machine/volume-directories.ts'
-import { type Copy, isDiskAbsent, isRolledBack } from '../../lib/data-copies/copies.ts'
-import { listOtherMembers, type OtherMember } from '../../lib/workloads/other-members.ts'
+import { type Copy, isDiskAbsent, isRolledBack } from '../../lib/domain/data-copies/copies.ts'
+import { listOtherMembers, type OtherMember } from '../../lib/domain/workloads/other-members.ts'
 import { findApplication } from './application.ts'
 import {
   draftTransfer,

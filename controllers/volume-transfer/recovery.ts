@@ -8,7 +8,7 @@ import {
   listUnitReplicas,
   type Replica,
   STABLE_MS,
-} from '../../lib/workloads/volume-replicas.ts'
+} from '../../lib/domain/workloads/volume-replicas.ts'
 import { findTransfer, hasReadyMachine, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { report, type Step, WAIT } from './steps.ts'
 

@@ -7,7 +7,7 @@ import {
 } from '../../crds/kubernetes/replicated-claims.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { isFinished } from '../../crds/machine/volume-transfer.ts'
-import { listOtherMembers, type MemberLookups } from '../../lib/workloads/other-members.ts'
+import { listOtherMembers, type MemberLookups } from '../../lib/domain/workloads/other-members.ts'
 import { boundVolume, type Observed } from './observed.ts'
 
 export function createMemberLookups({ machines, getClaimScope }: Observed): MemberLookups {

@@ -5,7 +5,7 @@
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { findReplicaMembership, type Membership, memberPodName } from '../../crds/kubernetes/replicated-claims.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
-import { listOtherMembers, mayBeRepelled } from '../../lib/workloads/other-members.ts'
+import { listOtherMembers, mayBeRepelled } from '../../lib/domain/workloads/other-members.ts'
 import { claimNames } from '../scheduler/volume-claims.ts'
 import { findApplication } from './application.ts'
 import {

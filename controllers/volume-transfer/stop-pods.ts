@@ -3,8 +3,8 @@ import { controllerOf } from '../../crds/kind/owners.ts'
 import { PersistentVolume, type Pod } from '../../crds/kubernetes/index.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { type TransferStatus, transferOperation } from '../../crds/machine/volume-transfer.ts'
+import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
-import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import {
   boundVolume,
   hasFailedDisk,

@@ -4,7 +4,6 @@
  */
 
 import { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
-import { UNDO_PERIOD_MS } from '../../crds/machine/deleted-claims.ts'
 import {
   DATA_REPLACED_AT,
   HELD_BY,
@@ -18,7 +17,8 @@ import {
   SWITCHED_TOGETHER,
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
-import { describeSecondWriter, findUnfencedCopy } from '../../lib/data-copies/second-writer.ts'
+import { UNDO_PERIOD_MS } from '../../lib/domain/data-copies/deleted-claims.ts'
+import { describeSecondWriter, findUnfencedCopy } from '../../lib/domain/data-copies/second-writer.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { claimReference } from '../persistent-volumes/plan.ts'
 import { formatSwitchedVolumes } from './kept-volumes.ts'

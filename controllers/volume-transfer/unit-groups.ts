@@ -1,11 +1,12 @@
 /** Finds the Units whose state a transfer changes together, and the copies of that state. Pure. */
-import { overlaps, STATE_ROOT, stateDirectories } from '../../crds/backup/state-directories.ts'
+
 import { sourceFor } from '../../crds/backup/volume-backup.ts'
 import { findDrainGroups } from '../../crds/machine/drain.ts'
 import { isFinished } from '../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { type Copy, copiesOf, findCurrent } from '../../lib/data-copies/copies.ts'
-import { homeOfUnit } from '../../lib/data-copies/movable.ts'
+import { overlaps, STATE_ROOT, stateDirectories } from '../../lib/domain/backups/state-directories.ts'
+import { type Copy, copiesOf, findCurrent } from '../../lib/domain/data-copies/copies.ts'
+import { homeOfUnit } from '../../lib/domain/data-copies/movable.ts'
 import type { Refusal } from './choose-machine.ts'
 import type { Observed } from './observed.ts'
 

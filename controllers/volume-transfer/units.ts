@@ -5,7 +5,6 @@
  * transfer can fail until the target reports that the state is in place. Only then does the source set its state aside.
  */
 
-import { isWithin, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import {
@@ -17,10 +16,11 @@ import {
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { homeOfUnit } from '../../lib/data-copies/movable.ts'
-import { describeSecondWriter, findUnfencedCopy } from '../../lib/data-copies/second-writer.ts'
+import { isWithin, stateDirectories } from '../../lib/domain/backups/state-directories.ts'
+import { homeOfUnit } from '../../lib/domain/data-copies/movable.ts'
+import { describeSecondWriter, findUnfencedCopy } from '../../lib/domain/data-copies/second-writer.ts'
+import { isMachineReadable } from '../../lib/domain/machines/state.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
-import { isMachineReadable } from '../../lib/workloads/machine-state.ts'
 import { findDataRefusal } from './admit-unit.ts'
 import { awaitReplicas } from './availability.ts'
 import { CANCELED, findMachineFailure } from './failures.ts'

@@ -1,4 +1,4 @@
-/** PodDisruptionBudget. lib/workloads/disruption.ts computes the allowed disruptions. */
+/** PodDisruptionBudget. lib/domain/workloads/disruption.ts computes the allowed disruptions. */
 import * as z from 'zod'
 import type { ApiObject, Column, ObjectOf, Violation } from '../kind/kind.ts'
 import { LabelSelector, StringMap } from '../kind/metadata.ts'

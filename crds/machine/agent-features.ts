@@ -7,7 +7,7 @@ const DOCKER_ANNOTATIONS = 'DockerAnnotations'
 /** The annotations for Docker's init, tmpfs mounts and file owners, and the TUN device of a Compose service. */
 export const DOCKER_CONTAINERS = 'DockerContainers'
 
-/** The annotation `flotilla.dev/start-on-attach`, and the parameters of lib/agent-api/exec-settings.ts. */
+/** The annotation `flotilla.dev/start-on-attach`, and the parameters of lib/domain/agent-api/exec-settings.ts. */
 export const DOCKER_SESSIONS = 'DockerSessions'
 
 /** Follows LoadedImages, and copies them from other machines. */
@@ -34,7 +34,7 @@ export const DNS_ADDRESS_LISTS = 'DNSAddressLists'
 /** Reports the copies of data that it stores, and starts a Unit only on its current copy. */
 export const DATA_COPY_REPORTS = 'DataCopyReports'
 
-/** Expands the variables of crds/kubernetes/secret-arguments.ts in probes and hooks. */
+/** Expands the variables of lib/domain/workloads/secret-arguments.ts in probes and hooks. */
 export const SECRET_ARGUMENTS = 'SecretArguments'
 
 /** Runs the image of a namespace only in the pods of that namespace. */

@@ -1,7 +1,14 @@
 /** API discovery, and resolution of command-line arguments to resource types. */
+
+import type { DNSName } from '../../crds/dns/dns-name.ts'
+import type * as kinds from '../../crds/index.ts'
+import type { ApiObject, ObjectOf } from '../../crds/kind/kind.ts'
+import type { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
+import type { NotificationReceiver } from '../../crds/notification/receiver.ts'
 import type { Requests } from './transport.ts'
 
-export interface ResourceType {
+/** `T` is the type of the resource's objects. */
+export interface ResourceType<T extends ApiObject = ApiObject> {
   /** '' is the core group. */
   readonly group: string
   readonly version: string
@@ -13,7 +20,12 @@ export interface ResourceType {
   readonly shortNames: readonly string[]
   readonly categories: readonly string[]
   readonly namespaced: boolean
+  /** Never set: it only carries the type. */
+  readonly objectType?: T
 }
+
+/** The type of a resource's objects, or their union for a union of resources. */
+export type ObjectOfType<R extends ResourceType> = NonNullable<R['objectType']>
 
 interface GroupDiscovery {
   readonly metadata?: { readonly name?: string }
@@ -128,48 +140,81 @@ export function objectPath(type: ResourceType, name: string, namespace?: string)
   return `${collectionPath(type, namespace)}/${encodeURIComponent(name)}`
 }
 
-function builtIn(group: string, kind: string, plural: string, ...shortNames: string[]): ResourceType {
+function builtIn<T extends ApiObject>(
+  group: string,
+  kind: string,
+  plural: string,
+  ...shortNames: string[]
+): ResourceType<T> {
   const names = { kind, plural, singular: kind.toLowerCase(), shortNames, categories: [] }
   return { group, version: 'v1', versions: ['v1'], ...names, namespaced: true }
 }
 
-function clusterScoped(type: ResourceType): ResourceType {
+function clusterScoped<T extends ApiObject>(type: ResourceType<T>): ResourceType<T> {
   return { ...type, namespaced: false }
 }
 
-export const UNITS = clusterScoped(builtIn('flotilla.dev', 'Unit', 'units', 'un'))
-export const MACHINES = clusterScoped(builtIn('flotilla.dev', 'Machine', 'machines', 'ma'))
-export const SUBNETS = clusterScoped(builtIn('flotilla.dev', 'Subnet', 'subnets'))
-export const UPDATE_POLICIES = clusterScoped(builtIn('flotilla.dev', 'UpdatePolicy', 'updatepolicies'))
-export const UPGRADES = clusterScoped(builtIn('flotilla.dev', 'Upgrade', 'upgrades'))
-export const LOADED_IMAGES = clusterScoped(builtIn('flotilla.dev', 'LoadedImage', 'loadedimages'))
-export const NAMESPACES = clusterScoped(builtIn('', 'Namespace', 'namespaces', 'ns'))
-export const VOLUMES = clusterScoped(builtIn('', 'PersistentVolume', 'persistentvolumes', 'pv'))
-export const CLAIMS = builtIn('', 'PersistentVolumeClaim', 'persistentvolumeclaims', 'pvc')
-export const VOLUME_BACKUPS = builtIn('flotilla.dev', 'VolumeBackup', 'volumebackups')
-export const RESTORE_TESTS = builtIn('flotilla.dev', 'RestoreTest', 'restoretests')
-export const BACKUP_POLICIES = clusterScoped(builtIn('flotilla.dev', 'BackupPolicy', 'backuppolicies'))
-export const BACKUP_REPOSITORIES = clusterScoped(builtIn('flotilla.dev', 'BackupRepository', 'backuprepositories'))
-export const RECEIVERS = clusterScoped(builtIn('flotilla.dev', 'NotificationReceiver', 'notificationreceivers'))
-export const DNS_NAMES = clusterScoped(builtIn('flotilla.dev', 'DNSName', 'dnsnames'))
-export const PODS = builtIn('', 'Pod', 'pods', 'po')
-export const TRANSFERS = builtIn('flotilla.dev', 'VolumeTransfer', 'volumetransfers')
-export const DATA_COPIES = builtIn('flotilla.dev', 'DataCopy', 'datacopies')
-export const SERVICES = builtIn('', 'Service', 'services', 'svc')
-export const CONFIG_MAPS = builtIn('', 'ConfigMap', 'configmaps', 'cm')
-export const SECRETS = builtIn('', 'Secret', 'secrets')
-export const EVENTS = builtIn('', 'Event', 'events')
-export const ENDPOINT_SLICES = builtIn('discovery.k8s.io', 'EndpointSlice', 'endpointslices')
-export const NETWORK_POLICIES = builtIn('networking.k8s.io', 'NetworkPolicy', 'networkpolicies')
-export const INGRESSES = builtIn('networking.k8s.io', 'Ingress', 'ingresses', 'ing')
-export const INGRESS_CLASSES = clusterScoped(builtIn('networking.k8s.io', 'IngressClass', 'ingressclasses'))
-export const DEPLOYMENTS = builtIn('apps', 'Deployment', 'deployments', 'deploy')
-export const REPLICA_SETS = builtIn('apps', 'ReplicaSet', 'replicasets', 'rs')
-export const STATEFUL_SETS = builtIn('apps', 'StatefulSet', 'statefulsets', 'sts')
-export const DAEMON_SETS = builtIn('apps', 'DaemonSet', 'daemonsets', 'ds')
-export const JOBS = builtIn('batch', 'Job', 'jobs')
-export const LEASES = builtIn('coordination.k8s.io', 'Lease', 'leases')
-export const CRON_JOBS = builtIn('batch', 'CronJob', 'cronjobs', 'cj')
+export const UNITS = clusterScoped(builtIn<kinds.Unit>('flotilla.dev', 'Unit', 'units', 'un'))
+export const MACHINES = clusterScoped(builtIn<kinds.Machine>('flotilla.dev', 'Machine', 'machines', 'ma'))
+export const SUBNETS = clusterScoped(builtIn<kinds.Subnet>('flotilla.dev', 'Subnet', 'subnets'))
+export const UPDATE_POLICIES = clusterScoped(
+  builtIn<kinds.UpdatePolicy>('flotilla.dev', 'UpdatePolicy', 'updatepolicies'),
+)
+export const UPGRADES = clusterScoped(builtIn<kinds.Upgrade>('flotilla.dev', 'Upgrade', 'upgrades'))
+export const LOADED_IMAGES = clusterScoped(builtIn<kinds.LoadedImage>('flotilla.dev', 'LoadedImage', 'loadedimages'))
+export const NAMESPACES = clusterScoped(builtIn<kinds.Namespace>('', 'Namespace', 'namespaces', 'ns'))
+export const VOLUMES = clusterScoped(builtIn<kinds.PersistentVolume>('', 'PersistentVolume', 'persistentvolumes', 'pv'))
+export const CLAIMS = builtIn<kinds.PersistentVolumeClaim>('', 'PersistentVolumeClaim', 'persistentvolumeclaims', 'pvc')
+export const VOLUME_BACKUPS = builtIn<kinds.VolumeBackup>('flotilla.dev', 'VolumeBackup', 'volumebackups')
+export const RESTORE_TESTS = builtIn<kinds.RestoreTest>('flotilla.dev', 'RestoreTest', 'restoretests')
+export const BACKUP_POLICIES = clusterScoped(
+  builtIn<kinds.BackupPolicy>('flotilla.dev', 'BackupPolicy', 'backuppolicies'),
+)
+export const BACKUP_REPOSITORIES = clusterScoped(
+  builtIn<kinds.BackupRepository>('flotilla.dev', 'BackupRepository', 'backuprepositories'),
+)
+export const RECEIVERS = clusterScoped(
+  builtIn<NotificationReceiver>('flotilla.dev', 'NotificationReceiver', 'notificationreceivers'),
+)
+export const DNS_NAMES = clusterScoped(builtIn<DNSName>('flotilla.dev', 'DNSName', 'dnsnames'))
+export const PODS = builtIn<kinds.Pod>('', 'Pod', 'pods', 'po')
+export const TRANSFERS = builtIn<kinds.VolumeTransfer>('flotilla.dev', 'VolumeTransfer', 'volumetransfers')
+export const DATA_COPIES = builtIn<kinds.DataCopy>('flotilla.dev', 'DataCopy', 'datacopies')
+export const SERVICES = builtIn<kinds.Service>('', 'Service', 'services', 'svc')
+export const CONFIG_MAPS = builtIn<kinds.ConfigMap>('', 'ConfigMap', 'configmaps', 'cm')
+export const SECRETS = builtIn<kinds.Secret>('', 'Secret', 'secrets')
+export const EVENTS = builtIn<kinds.Event>('', 'Event', 'events')
+export const ENDPOINT_SLICES = builtIn<kinds.EndpointSlice>('discovery.k8s.io', 'EndpointSlice', 'endpointslices')
+export const NETWORK_POLICIES = builtIn<kinds.NetworkPolicy>('networking.k8s.io', 'NetworkPolicy', 'networkpolicies')
+export const INGRESSES = builtIn<ObjectOf<typeof Ingress>>('networking.k8s.io', 'Ingress', 'ingresses', 'ing')
+export const INGRESS_CLASSES = clusterScoped(
+  builtIn<ObjectOf<typeof IngressClass>>('networking.k8s.io', 'IngressClass', 'ingressclasses'),
+)
+export const DEPLOYMENTS = builtIn<kinds.Deployment>('apps', 'Deployment', 'deployments', 'deploy')
+export const REPLICA_SETS = builtIn<kinds.ReplicaSet>('apps', 'ReplicaSet', 'replicasets', 'rs')
+export const STATEFUL_SETS = builtIn<kinds.StatefulSet>('apps', 'StatefulSet', 'statefulsets', 'sts')
+export const DAEMON_SETS = builtIn<kinds.DaemonSet>('apps', 'DaemonSet', 'daemonsets', 'ds')
+export const JOBS = builtIn<kinds.Job>('batch', 'Job', 'jobs')
+export const LEASES = builtIn<kinds.Lease>('coordination.k8s.io', 'Lease', 'leases')
+export const CRON_JOBS = builtIn<kinds.CronJob>('batch', 'CronJob', 'cronjobs', 'cj')
+export const SERVICE_ACCOUNTS = builtIn<kinds.ServiceAccount>('', 'ServiceAccount', 'serviceaccounts', 'sa')
+export const ROLES = builtIn<kinds.Role>('rbac.authorization.k8s.io', 'Role', 'roles')
+export const ROLE_BINDINGS = builtIn<kinds.RoleBinding>('rbac.authorization.k8s.io', 'RoleBinding', 'rolebindings')
+export const CLUSTER_ROLES = clusterScoped(
+  builtIn<kinds.ClusterRole>('rbac.authorization.k8s.io', 'ClusterRole', 'clusterroles'),
+)
+export const CLUSTER_ROLE_BINDINGS = clusterScoped(
+  builtIn<kinds.ClusterRoleBinding>('rbac.authorization.k8s.io', 'ClusterRoleBinding', 'clusterrolebindings'),
+)
+export const STORAGE_CLASSES = clusterScoped(
+  builtIn<kinds.StorageClass>('storage.k8s.io', 'StorageClass', 'storageclasses', 'sc'),
+)
+export const DISRUPTION_BUDGETS = builtIn<kinds.PodDisruptionBudget>(
+  'policy',
+  'PodDisruptionBudget',
+  'poddisruptionbudgets',
+  'pdb',
+)
 
 /** The kinds that own pods. */
 export const WORKLOAD_TYPES = [DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS, JOBS, CRON_JOBS] as const

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto'
 import { type Document, parseDocument, visit } from 'yaml'
 import { sameJson } from '../encoding/same-json.ts'
-import type { FleetServer, FleetServers } from '../server-api/client-config.ts'
+import type { FleetServer, FleetServers } from './client-config.ts'
 import { SERVER_NAME } from './server-addresses.ts'
 
 interface Marker {

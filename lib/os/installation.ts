@@ -28,8 +28,15 @@ export function isInstalled(): boolean {
 /** The checkout or installation that this code runs from. */
 export function installationRoot(): string {
   for (let directory = import.meta.dirname; directory !== '/'; directory = dirname(directory))
-    if (existsSync(join(directory, 'manifests/os'))) return directory
-  throw new Error('this installation of Flotilla has no manifests/os directory: reinstall it')
+    if (existsSync(join(directory, 'dist/files')) || existsSync(join(directory, 'bin/os/files'))) return directory
+  throw new Error('this installation of Flotilla has no dist/files directory: reinstall it')
+}
+
+/** The scripts and configuration files in `bin/install/files` or `bin/os/files`, which the build copies to `dist`. */
+export function shippedFiles(owner: 'install' | 'os'): string {
+  const root = installationRoot()
+  const source = join(root, 'bin', owner, 'files')
+  return existsSync(source) ? source : join(root, 'dist/files', owner)
 }
 
 /** The CA certificates with which RAUC verifies OS releases. */

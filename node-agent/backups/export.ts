@@ -3,9 +3,13 @@
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { type ExportRequest, MAX_EXPORT_PAUSE_SECONDS, parseExportQuery } from '../../lib/agent-api/volume-streams.ts'
 import { describeTarFailure, startTar } from '../../lib/archive/tar-process.ts'
 import { CONSISTENT_RECORD, CREATE_FLAGS } from '../../lib/archive/volume-archive.ts'
+import {
+  type ExportRequest,
+  MAX_EXPORT_PAUSE_SECONDS,
+  parseExportQuery,
+} from '../../lib/domain/agent-api/volume-streams.ts'
 import { countRelayedBytes } from '../../lib/http/relayed-buffers.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { formatBytes } from '../../lib/util/quantities.ts'

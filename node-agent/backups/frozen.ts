@@ -3,7 +3,7 @@
  * it. If that is impossible, restic uploads them during the pause, and the backup has a warning.
  */
 
-import { ResticError } from '../../lib/restic/run.ts'
+import { ResticError } from '../../lib/domain/restic/run.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { type FirstPass, runFirstPass } from './first-pass.ts'
 import { formatSnapshotTime, type Job, type Member, type Saved } from './job.ts'

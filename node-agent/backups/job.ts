@@ -1,9 +1,9 @@
 /** What the methods of a backup take and return. */
 import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
-import type { Repository } from '../../lib/restic/repository.ts'
-import type { SnapshotTags } from '../../lib/restic/snapshots.ts'
-import type { SnapshotConfirmation } from '../../lib/restic/verdicts.ts'
+import type { Repository } from '../../lib/domain/restic/repository.ts'
+import type { SnapshotTags } from '../../lib/domain/restic/snapshots.ts'
+import type { SnapshotConfirmation } from '../../lib/domain/restic/verdicts.ts'
 import type { Host, Target } from './target.ts'
 
 /** A claim or Unit. */

@@ -1,9 +1,9 @@
 /** Runs `restic backup` once, and reads its result. */
 import { lstat } from 'node:fs/promises'
 import * as z from 'zod'
-import { resticCacheDir } from '../../lib/restic/cache.ts'
-import { ResticError, type ResticOptions, restic } from '../../lib/restic/run.ts'
-import { DUMP_FILE, FIRST_PASS, SNAPSHOT_ID_LENGTH, tagOptions } from '../../lib/restic/snapshots.ts'
+import { resticCacheDir } from '../../lib/domain/restic/cache.ts'
+import { ResticError, type ResticOptions, restic } from '../../lib/domain/restic/run.ts'
+import { DUMP_FILE, FIRST_PASS, SNAPSHOT_ID_LENGTH, tagOptions } from '../../lib/domain/restic/snapshots.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import type { Job, Member } from './job.ts'
 

@@ -2,8 +2,9 @@
  * Decides whether the files of a volume were replaced since its last good backup: none has survived, and entries that a
  * program does not recreate in normal use have been recreated. Pure. docs/design/replaced-data.md explains the rule.
  */
-import { NEARLY_EMPTY_RATIO } from '../../crds/backup/empty-backups.ts'
+
 import type { Baseline } from '../../crds/backup/volume-backup.ts'
+import { NEARLY_EMPTY_RATIO } from '../../lib/domain/backups/empty-backups.ts'
 import { hash, hashIdentity, predates, wasUpdated } from './file-history.ts'
 import type { PagedFile } from './paged-files.ts'
 import { compareDatabases } from './replaced-databases.ts'

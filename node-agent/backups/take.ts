@@ -1,9 +1,9 @@
 /** Takes one set of backups, and confirms it in the repository. docs/design/backup-capture.md explains the methods. */
 import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
-import { describeOmittedMount } from '../../lib/backups/omitted-mounts.ts'
-import { resticCacheDir } from '../../lib/restic/cache.ts'
-import { ResticError } from '../../lib/restic/run.ts'
-import { SnapshotConfirmation, saveVerdict } from '../../lib/restic/verdicts.ts'
+import { describeOmittedMount } from '../../lib/domain/backups/omitted-mounts.ts'
+import { resticCacheDir } from '../../lib/domain/restic/cache.ts'
+import { ResticError } from '../../lib/domain/restic/run.ts'
+import { SnapshotConfirmation, saveVerdict } from '../../lib/domain/restic/verdicts.ts'
 import { saveDump } from './dump.ts'
 import { saveFrozen } from './frozen.ts'
 import { formatSnapshotTime, type Job, type Member, type Saved } from './job.ts'

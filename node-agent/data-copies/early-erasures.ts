@@ -1,6 +1,7 @@
 /** Tells the operator, for a day, which deleted data was erased early to free disk space. */
-import { EARLY_ERASURE, type MachineWarning } from '../../crds/machine/machine-warnings.ts'
-import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
+
+import { type Copy, ownerKey } from '../../lib/domain/data-copies/copies.ts'
+import { EARLY_ERASURE, type MachineWarning } from '../../lib/domain/machines/warnings.ts'
 
 export interface EarlyErasures {
   /** Records that a copy, or the data of the named owner, was erased before the end of its undo period. */

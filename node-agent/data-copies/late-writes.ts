@@ -4,7 +4,7 @@ import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import { type Controller, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
-import { type Copy, hasLateWrites, wasReplacedUnreachable } from '../../lib/data-copies/copies.ts'
+import { type Copy, hasLateWrites, wasReplacedUnreachable } from '../../lib/domain/data-copies/copies.ts'
 import { run } from '../../lib/os/command.ts'
 import { patchReport } from './report.ts'
 

@@ -2,7 +2,7 @@
 
 import { type CopyReport, DataCopy, type LastKnownVolume } from '../../crds/machine/data-copy.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
-import type { Copy } from '../../lib/data-copies/copies.ts'
+import type { Copy } from '../../lib/domain/data-copies/copies.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 

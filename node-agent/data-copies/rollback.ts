@@ -4,7 +4,7 @@
  */
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
-import type { Copy } from '../../lib/data-copies/copies.ts'
+import type { Copy } from '../../lib/domain/data-copies/copies.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { type Counter, openCounter } from './counters.ts'
 import { type DiskHost, findDiskProblem } from './disks.ts'

@@ -4,7 +4,7 @@
  */
 import { statfs } from 'node:fs/promises'
 import { join } from 'node:path'
-import { UNDO_PERIOD_MS } from '../../crds/machine/deleted-claims.ts'
+import { UNDO_PERIOD_MS } from '../../lib/domain/data-copies/deleted-claims.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import { findLowDisk } from '../pods/pressure/low-disk.ts'

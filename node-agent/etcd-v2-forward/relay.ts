@@ -11,7 +11,7 @@ import { type Agent, request as open } from 'node:https'
 import { isIP } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import type { ServerAddress, ServerList } from '../../lib/client/server-list.ts'
-import { FORWARDED_API_HEADER, ROOT_CLIENT_HEADER } from '../../lib/server-api/legacy-forwarding.ts'
+import { FORWARDED_API_HEADER, ROOT_CLIENT_HEADER } from '../../lib/domain/server-api/legacy-forwarding.ts'
 
 export interface Upstreams {
   readonly servers: ServerList

@@ -1,6 +1,6 @@
 /** Checks that this machine can run an image, before a container is stopped for it. */
 import { existsSync } from 'node:fs'
-import { canRun } from '../../lib/images/holders.ts'
+import { canRun } from '../../lib/domain/images/holders.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 
 /** The names under which emulators register with the kernel, where they differ from `qemu-ARCHITECTURE`. */

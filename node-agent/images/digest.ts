@@ -1,8 +1,8 @@
 /** Finds the digest that a name stands for. It downloads no layer and moves no tag, so it affects no container. */
 import type Dockerode from 'dockerode'
 import { isTaggedReference, normalizeReference, splitReference } from '../../crds/image/reference.ts'
-import type { AuthorizedPull } from '../../lib/agent-api/image-pulls.ts'
-import { classifyOrigin, type ImageRecord } from '../../lib/images/origin.ts'
+import type { AuthorizedPull } from '../../lib/domain/agent-api/image-pulls.ts'
+import { classifyOrigin, type ImageRecord } from '../../lib/domain/images/origin.ts'
 import { DeadlineError } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'

@@ -1,7 +1,7 @@
 /** The agent's durable record of the images that it received by a load or a copy. It removes and shares no others. */
 import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import type { ImageRecord } from '../../crds/image/recovery.ts'
+import type { ImageRecord } from '../../lib/domain/images/recovery.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'

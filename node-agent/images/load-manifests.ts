@@ -1,8 +1,8 @@
 /** The manifests with which Docker loads an image on top of layers that it already has. */
 import { randomUUID } from 'node:crypto'
 import { qualifyReference } from '../../crds/image/reference.ts'
-import { computeDigest, MANIFEST, OMITTED_LAYER } from '../../lib/images/archive.ts'
-import { END_OF_ARCHIVE, packFile } from '../../lib/images/tar.ts'
+import { computeDigest, MANIFEST, OMITTED_LAYER } from '../../lib/domain/images/archive.ts'
+import { END_OF_ARCHIVE, packFile } from '../../lib/domain/images/tar.ts'
 import type { BlobDescriptor, LayerContent } from './integrity/layer.ts'
 
 export interface ArchivedBlob {

@@ -1,8 +1,8 @@
 /** Exports the upper layers of an image from the store's files, because `docker save` reads all layers. */
 import { createHash } from 'node:crypto'
-import { finishArchive, OMITTED_LAYER } from '../../lib/images/archive.ts'
-import { blobPath } from '../../lib/images/oci-layout.ts'
-import { packFile, tarHeader, tarPadding } from '../../lib/images/tar.ts'
+import { finishArchive, OMITTED_LAYER } from '../../lib/domain/images/archive.ts'
+import { blobPath } from '../../lib/domain/images/oci-layout.ts'
+import { packFile, tarHeader, tarPadding } from '../../lib/domain/images/tar.ts'
 import type { ImageContent } from './integrity/layer.ts'
 
 const FILE_MODE = 0o644

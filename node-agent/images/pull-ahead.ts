@@ -1,6 +1,6 @@
 /** Provides an image as a container start would, but before the pod exists. */
 import { toTemplateKey } from '../../crds/kubernetes/compose-labels.ts'
-import type { AuthorizedPull, PullResult } from '../../lib/agent-api/image-pulls.ts'
+import type { AuthorizedPull, PullResult } from '../../lib/domain/agent-api/image-pulls.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { call } from '../pods/engine.ts'
 import { recordPulledImage } from '../pods/image-cleaner.ts'

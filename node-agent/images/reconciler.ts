@@ -1,6 +1,6 @@
 /** Brings the images of this machine in line with the LoadedImages. */
 import { isObsolete, type LoadedImage } from '../../crds/image/loaded-image.ts'
-import { selectBuild } from '../../lib/images/holders.ts'
+import { selectBuild } from '../../lib/domain/images/holders.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 import type { ImageContext } from './context.ts'

@@ -1,11 +1,11 @@
 /** Reads LoadedImages, after returning those that a restored server has lost. Only the server can tell a loss from a removal. */
 import type { Logger } from 'pino'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
-import { IMAGE_RECOVERY, type ImageRecord, loadRevision } from '../../crds/image/recovery.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
+import { IMAGE_RECOVERY, type ImageRecord, loadRevision } from '../../lib/domain/images/recovery.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import type { Inventory } from './inventory.ts'
 

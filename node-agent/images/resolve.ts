@@ -1,8 +1,8 @@
 /** Provides the loaded image that a container names, regardless of its pull policy. */
 import { currentImageStatus, type LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild, isTaggedReference, normalizeReference, shortImageId } from '../../crds/image/reference.ts'
-import { canRun, selectBuild } from '../../lib/images/holders.ts'
-import { matchesDigest } from '../../lib/images/source-digests.ts'
+import { canRun, selectBuild } from '../../lib/domain/images/holders.ts'
+import { matchesDigest } from '../../lib/domain/images/source-digests.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 import { EngineUnavailableError, type ImageInfo } from '../pods/engine.ts'

@@ -1,6 +1,6 @@
 /** Exports a pulled image for a drain; see controllers/drain/copy-image.ts. */
 import type { Readable } from 'node:stream'
-import { toCopyReference } from '../../lib/images/pulled-copies.ts'
+import { toCopyReference } from '../../lib/domain/images/pulled-copies.ts'
 import type { ImageContext } from './context.ts'
 import { readImageId, saveImage } from './local-store.ts'
 

@@ -3,7 +3,8 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { IMAGE_PULL_PATH, LOGINS_HEADER, PULL_PARAMETER, PullRequest } from '../../lib/agent-api/image-pulls.ts'
+import { keyedLimiter, type QueueBound } from '../../lib/async/limiter.ts'
+import { IMAGE_PULL_PATH, LOGINS_HEADER, PULL_PARAMETER, PullRequest } from '../../lib/domain/agent-api/image-pulls.ts'
 import {
   COPY_IMAGE,
   IMAGE_EXPORT_PATH,
@@ -12,11 +13,10 @@ import {
   PARTIAL_LOAD,
   RECORDED_LOAD,
   SEND_PULLED,
-} from '../../lib/agent-api/images.ts'
-import { keyedLimiter, type QueueBound } from '../../lib/async/limiter.ts'
+} from '../../lib/domain/agent-api/images.ts'
+import { compressBlocks } from '../../lib/domain/images/compression.ts'
+import { LAYER_OFFER, MachineLayerOffer, readLayerOffer } from '../../lib/domain/images/layer-offer.ts'
 import { splitUrl } from '../../lib/http/query.ts'
-import { compressBlocks } from '../../lib/images/compression.ts'
-import { LAYER_OFFER, MachineLayerOffer, readLayerOffer } from '../../lib/images/layer-offer.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { RestartGuard } from '../network/docker/restart-guard.ts'
 import { paced } from '../pacing.ts'

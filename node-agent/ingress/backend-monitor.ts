@@ -4,7 +4,7 @@
  */
 import type { FailedBackend } from '../../crds/machine/failed-backends.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
-import type { AgentRouteCheck, EndpointCheck } from '../../lib/ingress/route-check.ts'
+import type { AgentRouteCheck, EndpointCheck } from '../../lib/domain/ingress/route-check.ts'
 import { probeTcp } from '../../lib/os/tcp-probe.ts'
 import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { limitReport } from './backend-report.ts'

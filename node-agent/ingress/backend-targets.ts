@@ -1,6 +1,6 @@
 /** Lists the ready endpoints behind the routes that the proxy serves. Pure. */
 import type { FailedBackend } from '../../crds/machine/failed-backends.ts'
-import { resolvePort } from '../../lib/ingress/backends.ts'
+import { resolvePort } from '../../lib/domain/ingress/backends.ts'
 import { isRoutable, portOf, routedAddress } from '../services/endpoints.ts'
 import type { PlanInput } from './plan.ts'
 

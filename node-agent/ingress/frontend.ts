@@ -1,8 +1,8 @@
 /** Renders how HAProxy selects the backend of a request. Paths are hexadecimal keys of a map file. Pure. */
-import { normalizePath, pathMatches } from '../../lib/ingress/features/rewrite.ts'
-import { MAX_STEPS } from '../../lib/ingress/pattern.ts'
-import { clientRules, connectionRules } from '../../lib/ingress/proxies.ts'
-import { answer, hex, when } from '../../lib/ingress/syntax.ts'
+import { normalizePath, pathMatches } from '../../lib/domain/ingress/features/rewrite.ts'
+import { MAX_STEPS } from '../../lib/domain/ingress/pattern.ts'
+import { clientRules, connectionRules } from '../../lib/domain/ingress/proxies.ts'
+import { answer, hex, when } from '../../lib/domain/ingress/syntax.ts'
 import { LOG_SETTINGS } from './access-log.ts'
 import { type Match, NOT_FOUND, type ProxyPlan, type RegexHost, SELECTOR } from './plan.ts'
 

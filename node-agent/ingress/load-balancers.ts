@@ -1,11 +1,11 @@
 /** Decides whether the proxy must leave its ports to a LoadBalancer Service. Pure. */
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { isWaitingForProxy } from '../../crds/kubernetes/load-balancer.ts'
-import { findClaimTimeMs, formatClaim, readPrivilegedClaims } from '../../crds/kubernetes/port-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { keyOf } from '../../lib/client/informer.ts'
-import { INGRESS_PORTS } from '../../lib/ingress/class.ts'
-import type { IngressPlan } from '../../lib/ingress/plan.ts'
+import { INGRESS_PORTS } from '../../lib/domain/ingress/class.ts'
+import type { IngressPlan } from '../../lib/domain/ingress/plan.ts'
+import { isWaitingForProxy } from '../../lib/domain/network/load-balancer.ts'
+import { findClaimTimeMs, formatClaim, readPrivilegedClaims } from '../../lib/domain/ports/claims.ts'
 import { ProxyUnavailable } from './state.ts'
 
 /**

@@ -5,8 +5,8 @@
 import { createReadStream } from 'node:fs'
 import { appendFile, rename, stat } from 'node:fs/promises'
 import { buffer } from 'node:stream/consumers'
-import type { AccessLogRetention } from '../../lib/agent-api/access-log.ts'
-import type { LogLine } from '../../lib/agent-api/journal-entry.ts'
+import type { AccessLogRetention } from '../../lib/domain/agent-api/access-log.ts'
+import type { LogLine } from '../../lib/domain/agent-api/journal-entry.ts'
 
 export const MAX_FILE_BYTES = 2 * 1_024 * 1_024
 const TIME_DIGITS = 16

@@ -1,9 +1,10 @@
 /** Orders the routes of each host for matching, and keeps regular expressions out of restricted paths. Pure. */
+
+import { ANY_HOST, wildcardOf } from '../../lib/domain/ingress/claims.ts'
+import { targetOf, targetPrefix } from '../../lib/domain/ingress/features/rewrite.ts'
+import { literalPattern, type Pattern } from '../../lib/domain/ingress/pattern.ts'
+import type { IngressPlan, Route } from '../../lib/domain/ingress/plan.ts'
 import { trimEnd } from '../../lib/encoding/trim.ts'
-import { ANY_HOST, wildcardOf } from '../../lib/ingress/claims.ts'
-import { targetOf, targetPrefix } from '../../lib/ingress/features/rewrite.ts'
-import { literalPattern, type Pattern } from '../../lib/ingress/pattern.ts'
-import type { IngressPlan, Route } from '../../lib/ingress/plan.ts'
 
 /**
  * The proxy matches a request against the routes of one host only. A host inherits the routes of its wildcard and those

@@ -1,25 +1,25 @@
 /** Combines the served Ingresses with their Services, endpoints and Secrets into what the proxy must do. Pure. */
 
 import type { EndpointSlice } from '../../crds/kubernetes/index.ts'
-import { CHALLENGE_PATH, challengeHosts } from '../../lib/ingress/acme.ts'
-import { renderRules, type Settings } from '../../lib/ingress/annotations.ts'
-import { resolvePort, type ServicePort } from '../../lib/ingress/backends.ts'
-import { tlsHostsOf } from '../../lib/ingress/claims.ts'
-import type { Ingress } from '../../lib/ingress/class.ts'
-import { canaryChoices } from '../../lib/ingress/features/canary.ts'
+import { CHALLENGE_PATH, challengeHosts } from '../../lib/domain/ingress/acme.ts'
+import { renderRules, type Settings } from '../../lib/domain/ingress/annotations.ts'
+import { resolvePort, type ServicePort } from '../../lib/domain/ingress/backends.ts'
+import { tlsHostsOf } from '../../lib/domain/ingress/claims.ts'
+import type { Ingress } from '../../lib/domain/ingress/class.ts'
+import { canaryChoices } from '../../lib/domain/ingress/features/canary.ts'
 import {
   affinityCookie,
   type BackendProtocol,
   balancingOf,
   isSticky,
   serversOf,
-} from '../../lib/ingress/features/upstream.ts'
-import { literalPattern, type Pattern } from '../../lib/ingress/pattern.ts'
-import type { IngressPlan, Route, TlsBinding } from '../../lib/ingress/plan.ts'
-import type { Problem } from '../../lib/ingress/problem.ts'
-import type { FrontProxies } from '../../lib/ingress/proxies.ts'
-import { readCertificate, readUsers, type User } from '../../lib/ingress/secrets.ts'
-import { answer, hashOf, section } from '../../lib/ingress/syntax.ts'
+} from '../../lib/domain/ingress/features/upstream.ts'
+import { literalPattern, type Pattern } from '../../lib/domain/ingress/pattern.ts'
+import type { IngressPlan, Route, TlsBinding } from '../../lib/domain/ingress/plan.ts'
+import type { Problem } from '../../lib/domain/ingress/problem.ts'
+import type { FrontProxies } from '../../lib/domain/ingress/proxies.ts'
+import { readCertificate, readUsers, type User } from '../../lib/domain/ingress/secrets.ts'
+import { answer, hashOf, section } from '../../lib/domain/ingress/syntax.ts'
 import type { TunnelHosts } from '../network/names.ts'
 import type { ServiceNetwork } from '../network/service-overlap.ts'
 import { isRoutable, portOf, routedAddress, selectEndpoints } from '../services/endpoints.ts'

@@ -9,19 +9,19 @@ import { childController } from '../../lib/async/abort.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
-import { fieldEquals } from '../../lib/http/query.ts'
-import { challengeThumbprint } from '../../lib/ingress/acme.ts'
-import { CLASS_NAME, type Ingress, type IngressClass } from '../../lib/ingress/class.ts'
-import { isExcluded } from '../../lib/ingress/machines.ts'
+import { challengeThumbprint } from '../../lib/domain/ingress/acme.ts'
+import { CLASS_NAME, type Ingress, type IngressClass } from '../../lib/domain/ingress/class.ts'
+import { isExcluded } from '../../lib/domain/ingress/machines.ts'
 import {
   type IngressPlan,
   isHandledByBuiltInController,
   planIngresses,
   secretsOf,
   servicesOf,
-} from '../../lib/ingress/plan.ts'
-import { readFrontProxies } from '../../lib/ingress/proxies.ts'
-import { createProblemReporter } from '../../lib/ingress/report.ts'
+} from '../../lib/domain/ingress/plan.ts'
+import { readFrontProxies } from '../../lib/domain/ingress/proxies.ts'
+import { createProblemReporter } from '../../lib/domain/ingress/report.ts'
+import { fieldEquals } from '../../lib/http/query.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createLogReader } from './access-log.ts'

@@ -1,12 +1,12 @@
 /** Renders HAProxy's configuration, for versions 2.6 to 3.0. Pure. */
-import { ANY_HOST, wildcardOf } from '../../lib/ingress/claims.ts'
+import { ANY_HOST, wildcardOf } from '../../lib/domain/ingress/claims.ts'
 import {
   bufferSettings,
   DEFAULT_TIMEOUT_S,
   DEFAULT_TUNNEL_TIMEOUT_S,
   MAX_TIMEOUT_S,
-} from '../../lib/ingress/features/limits.ts'
-import { answer, hashOf, section } from '../../lib/ingress/syntax.ts'
+} from '../../lib/domain/ingress/features/limits.ts'
+import { answer, hashOf, section } from '../../lib/domain/ingress/syntax.ts'
 import { LOG_RING } from './access-log.ts'
 import { frontendRules, routeMap } from './frontend.ts'
 import { LUA_SCRIPTS } from './lua.ts'

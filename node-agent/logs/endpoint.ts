@@ -1,9 +1,9 @@
 /** Serves `LOG_SEARCH_PATH`. */
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
-import { KEEPALIVE_MS, MAX_RUNNING_SEARCHES } from '../../lib/agent-api/log-search.ts'
 import { keyedLimiter, limiter } from '../../lib/async/limiter.ts'
-import type { LogRecord } from '../../lib/logs/api.ts'
+import { KEEPALIVE_MS, MAX_RUNNING_SEARCHES } from '../../lib/domain/agent-api/log-search.ts'
+import type { LogRecord } from '../../lib/domain/logs/api.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { EngineState } from '../pods/engine.ts'

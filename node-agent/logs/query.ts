@@ -1,8 +1,8 @@
 /** Turns an `AgentLogQuery` into the filters of a search. */
 
 import { matchesLabels, parseRequirements } from '../../crds/kubernetes/selector-syntax.ts'
-import { compilePattern } from '../../lib/logs/pattern.ts'
-import { OWNED_KINDS } from '../../lib/workloads/owner-chain.ts'
+import { compilePattern } from '../../lib/domain/logs/pattern.ts'
+import { OWNED_KINDS } from '../../lib/domain/workloads/owner-chain.ts'
 import { type WorkloadKey, workloadName } from './archive-files.ts'
 import { ANY_WORKLOAD } from './retention.ts'
 import type { Search } from './search.ts'

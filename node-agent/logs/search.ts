@@ -1,6 +1,6 @@
 /** Searches segments in time order. Memory use depends only on how many containers ran at the same time. */
 import { limiter } from '../../lib/async/limiter.ts'
-import type { LineMatcher } from '../../lib/logs/pattern.ts'
+import type { LineMatcher } from '../../lib/domain/logs/pattern.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { paced } from '../pacing.ts'
 import {

@@ -1,8 +1,9 @@
 /** Derives from the Subnets which machines may be lost, and which have dropped their connections to this one. Pure. */
-import { readRebootTimeMs } from '../../crds/subnet/boot.ts'
+
 import { contains, type Ipv4Range, overlap, parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
-import type { Lease } from '../../crds/subnet/subnet-network.ts'
+import { readRebootTimeMs } from '../../lib/domain/network/boot.ts'
+import type { Lease } from '../../lib/domain/network/subnet-network.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 
 /** The remote end of the connections to abort. */

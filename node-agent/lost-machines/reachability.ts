@@ -1,7 +1,7 @@
 /** Probes suspected machines. The answer is a TCP reset from the peer's kernel, so it does not depend on the agent. */
 import { addressText } from '../../crds/subnet/ipv4-range.ts'
-import { gatewayOf } from '../../crds/subnet/subnet-network.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
+import { gatewayOf } from '../../lib/domain/network/subnet-network.ts'
 import { probeTcp } from '../../lib/os/tcp-probe.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'

@@ -1,6 +1,6 @@
 /** Warns before the machine's certificate or its OS keyring expires. */
 import { X509Certificate } from 'node:crypto'
-import type { MachineWarning } from '../../crds/machine/machine-warnings.ts'
+import type { MachineWarning } from '../../lib/domain/machines/warnings.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { KEYRING } from '../../lib/os/installation.ts'
 import { bundleExpiryMs, describeExpiry, KEYRING_WARNING_MS, needsReplacement } from '../../lib/pki/expiry.ts'

@@ -1,10 +1,10 @@
 /** Watches the server that is installed on this host, because a server that is down cannot report why. */
 import { access, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { ServerOutage } from '../../crds/machine/server-down.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { runLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import type { ServerOutage } from '../../lib/domain/machines/server-down.ts'
 import { run } from '../../lib/os/command.ts'
 import {
   EXIT_REMOVED,

@@ -1,11 +1,12 @@
 /** Turns the agent's failing and stuck loops into the condition ReconcileFailing. */
-import { RECONCILE_FAILING } from '../../crds/machine/reconcile-failing.ts'
+
 import { childController } from '../../lib/async/abort.ts'
 import type { NewCondition } from '../../lib/controller/conditions.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { type LoopProblem, monitorLoops } from '../../lib/controller/health.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import { RECONCILE_FAILING } from '../../lib/domain/machines/reconcile-failing.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { abbreviateList } from '../../lib/util/text.ts'

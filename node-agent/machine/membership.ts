@@ -12,11 +12,11 @@ import { EventEmitter, once } from 'node:events'
 import type { Logger } from 'pino'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Pod } from '../../crds/kubernetes/index.ts'
-import { MACHINE_DELETED } from '../../crds/machine/machine-removal.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { ApiError, hasCause, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { MACHINE_DELETED } from '../../lib/domain/machines/removal.ts'
 import type { Registration } from './registration.ts'
 
 export interface Membership {

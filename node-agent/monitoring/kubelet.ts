@@ -1,5 +1,5 @@
 /** The series of `/metrics` and `/metrics/resource`, with the kubelet's names. */
-import type { Stats, StatsSummary } from '../../lib/agent-api/stats-summary.ts'
+import type { Stats, StatsSummary } from '../../lib/domain/agent-api/stats-summary.ts'
 import packageFile from '../../package.json' with { type: 'json' }
 import type { ObservedPod } from '../pods/observed-pod.ts'
 import { divide, type Family, family, type Labels, type Sample } from './exposition.ts'

@@ -2,11 +2,11 @@
 
 import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import type { Namespace, Pod } from '../../crds/kubernetes/index.ts'
-import type { MachineAddresses } from '../../crds/subnet/host-addresses.ts'
 import { parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
-import { readSubnets } from '../../crds/subnet/subnet-network.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import type { MachineAddresses } from '../../lib/domain/network/host-addresses.ts'
+import { readSubnets } from '../../lib/domain/network/subnet-network.ts'
 import { uidOf } from '../bound-objects.ts'
 
 export type Labels = Readonly<Record<string, string>>

@@ -4,8 +4,8 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
-import { readSubnets } from '../../crds/subnet/subnet-network.ts'
-import { findRelay, isDirect, readWireguard, sessionsOf } from '../../crds/subnet/wireguard.ts'
+import { readSubnets } from '../../lib/domain/network/subnet-network.ts'
+import { findRelay, isDirect, readWireguard, sessionsOf } from '../../lib/domain/network/wireguard.ts'
 
 export interface ChangeFilter {
   /** Call it when a round reads the Subnets. */

@@ -1,8 +1,8 @@
 /** Decides when the Subnets are saved for a boot without a server. */
 import type { Logger } from 'pino'
-import { formatBackend } from '../../crds/subnet/backend.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
-import type { Network } from '../../crds/subnet/subnet-network.ts'
+import { formatBackend } from '../../lib/domain/network/backend.ts'
+import type { Network } from '../../lib/domain/network/subnet-network.ts'
 import { type CacheWriter, createCacheWriter } from '../cache-writer.ts'
 import type { Checkpoint } from '../last-known.ts'
 

@@ -7,15 +7,15 @@ import { isDeepStrictEqual } from 'node:util'
 import { Machine } from '../../crds/machine/machine.ts'
 import { type Ipv4Range, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
+import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
 import {
   freeBlocks,
   type Lease,
   type Network,
   readSubnets,
   type SubnetAnalysis,
-} from '../../crds/subnet/subnet-network.ts'
-import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
-import type { ApiClient } from '../../lib/client/client.ts'
+} from '../../lib/domain/network/subnet-network.ts'
 
 export interface LeaseDeps {
   readonly client: Pick<ApiClient, 'create' | 'delete' | 'get' | 'list' | 'patch'>

@@ -1,9 +1,9 @@
 /** Computes the kernel state that this machine needs to reach all other pod ranges. Pure. */
 
 import { createHash } from 'node:crypto'
-import { readVxlanSources, tunnelPort } from '../../crds/subnet/backend.ts'
 import { addressText, contains, type Ipv4Range, parseAddress, rangeText } from '../../crds/subnet/ipv4-range.ts'
-import { DEFAULT_VNI, type Lease, type Network } from '../../crds/subnet/subnet-network.ts'
+import { readVxlanSources, tunnelPort } from '../../lib/domain/network/backend.ts'
+import { DEFAULT_VNI, type Lease, type Network } from '../../lib/domain/network/subnet-network.ts'
 import { conflictsWith, type UsedRange } from '../../lib/os/host-networks.ts'
 import { deviceName, forwarderAddressOf, WIREGUARD_DEVICE } from './names.ts'
 import type { Ranges } from './rules.ts'

@@ -1,6 +1,6 @@
 /** The names and addresses of the pod network's kernel objects. */
 import { addressText, type Ipv4Range, parseRange, sizeOf } from '../../crds/subnet/ipv4-range.ts'
-import { gatewayOf } from '../../crds/subnet/subnet-network.ts'
+import { gatewayOf } from '../../lib/domain/network/subnet-network.ts'
 
 /** The nftables table of NetworkPolicies; that of the network itself is in rules.ts. */
 export const POLICIES_TABLE = 'ip flotilla-policies'

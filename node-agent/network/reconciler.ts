@@ -2,19 +2,19 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { APPLIED_BACKEND_ANNOTATION, formatBackend } from '../../crds/subnet/backend.ts'
-import { BOOT_ANNOTATION, formatBoot } from '../../crds/subnet/boot.ts'
 import { contains, type Ipv4Range, parseAddress, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { APPLIED_BACKEND_ANNOTATION, formatBackend } from '../../lib/domain/network/backend.ts'
+import { BOOT_ANNOTATION, formatBoot } from '../../lib/domain/network/boot.ts'
 import {
   gatewayOf,
   type Lease,
   type Network,
   readSubnets,
   type SubnetAnalysis,
-} from '../../crds/subnet/subnet-network.ts'
-import { hasCurrentAgent, SUPPORT_ANNOTATION, SUPPORTED } from '../../crds/subnet/wireguard.ts'
-import type { ApiClient } from '../../lib/client/client.ts'
+} from '../../lib/domain/network/subnet-network.ts'
+import { hasCurrentAgent, SUPPORT_ANNOTATION, SUPPORTED } from '../../lib/domain/network/wireguard.ts'
 import { readBootID, readBootTimeMs, readInitStartTicks } from '../../lib/os/boot.ts'
 import { type Lock, tryLock } from '../../lib/os/socket-lock.ts'
 import { abbreviateList } from '../../lib/util/text.ts'

@@ -2,7 +2,7 @@
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { type Ipv4Range, parseEnclosingRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
-import { gatewayOf } from '../../crds/subnet/subnet-network.ts'
+import { gatewayOf } from '../../lib/domain/network/subnet-network.ts'
 
 const FILE = '/run/flannel/subnet.env'
 

@@ -1,7 +1,7 @@
 /** The Docker operations that transfer images, and respond with a stream of progress lines. */
 import { finished, PassThrough, type Readable } from 'node:stream'
 import type Dockerode from 'dockerode'
-import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
+import type { RegistryLogin } from '../../lib/domain/images/registry-logins.ts'
 
 /** The time that Docker has to finish a load that was canceled. */
 const LOAD_GRACE_MS = 60_000

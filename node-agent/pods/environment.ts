@@ -1,7 +1,7 @@
 /** Builds a container's environment by the kubelet's rules. Pure. */
 import type { ConfigMap, PersistentVolumeClaim, Secret, Service } from '../../crds/kubernetes/index.ts'
 import { environmentName } from '../../crds/kubernetes/shared/names.ts'
-import { CLUSTER_PORT } from '../../crds/subnet/cluster-address.ts'
+import { CLUSTER_PORT } from '../../lib/domain/network/cluster-address.ts'
 import { valueAt } from '../object-watcher.ts'
 import { execSizeLimit, expandVariables } from './container-options.ts'
 import { type DownwardApiContext, resolveFieldRef, resolveResourceRef } from './downward-api.ts'

@@ -6,7 +6,7 @@
  */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
-import { INTERRUPTED } from '../../lib/workloads/exits.ts'
+import { INTERRUPTED } from '../../lib/domain/workloads/exits.ts'
 import { uidOf } from '../bound-objects.ts'
 import { classifyExit } from './docker-restarts.ts'
 import { type EngineContainer, LABEL } from './engine.ts'

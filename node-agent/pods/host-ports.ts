@@ -1,7 +1,7 @@
 /** Rejects a pod that bypassed the scheduler and asks for a host port that another pod holds, as the kubelet does. Pure. */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
-import { isActive } from '../../lib/workloads/pod-state.ts'
+import { isActive } from '../../lib/domain/workloads/pod-state.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 
 /** These controllers would replace a rejected pod at once, without end. Their pods wait for the port instead. */

@@ -1,9 +1,9 @@
 /** Makes a container's image available according to its pull policy. */
 
 import { limiter } from '../../lib/async/limiter.ts'
-import { canRun } from '../../lib/images/holders.ts'
-import { toCopyReference } from '../../lib/images/pulled-copies.ts'
-import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
+import { canRun } from '../../lib/domain/images/holders.ts'
+import { toCopyReference } from '../../lib/domain/images/pulled-copies.ts'
+import type { RegistryLogin } from '../../lib/domain/images/registry-logins.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { CheckMode } from '../images/integrity/checker.ts'

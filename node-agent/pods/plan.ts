@@ -8,8 +8,8 @@
 
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
-import { isPersistent } from '../../lib/workloads/persistent-mounts.ts'
-import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
+import { isPersistent } from '../../lib/domain/workloads/persistent-mounts.ts'
+import { restartsLikeDocker } from '../../lib/domain/workloads/restart-policy.ts'
 import type { PodHold } from '../pressure/holds.ts'
 import { dockerBackoffMs, haveAllExited, isFinalExit } from './docker-restarts.ts'
 import { type EngineContainer, LABEL } from './engine.ts'

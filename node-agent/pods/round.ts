@@ -1,9 +1,9 @@
 /** One round of the pod reconcile loop. A pod that cannot be synced is skipped, and left to the watchdog. */
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { findRetryLimit } from '../../lib/domain/workloads/restart-policy.ts'
 import { equalsIgnoringNulls } from '../../lib/encoding/json.ts'
 import { readBootTimeMs } from '../../lib/os/boot.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { findRetryLimit } from '../../lib/workloads/restart-policy.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { PodContents } from './contents.ts'
 import { LABEL } from './engine.ts'

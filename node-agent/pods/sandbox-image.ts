@@ -3,7 +3,7 @@
  * needed. It contains one program of about 200 bytes that lets the kernel reap child processes and sleeps.
  */
 import { randomUUID } from 'node:crypto'
-import { END_OF_ARCHIVE, tarHeader, tarPadding } from '../../lib/images/tar.ts'
+import { END_OF_ARCHIVE, tarHeader, tarPadding } from '../../lib/domain/images/tar.ts'
 
 export const SANDBOX_IMAGE = 'flotilla/sandbox:1'
 

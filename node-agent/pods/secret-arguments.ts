@@ -1,5 +1,5 @@
-/** The agent's part of crds/kubernetes/secret-arguments.ts. Users who may not read Secrets can read its messages. Pure. */
-import { isSecretArgumentName } from '../../crds/kubernetes/secret-arguments.ts'
+/** The agent's part of lib/domain/workloads/secret-arguments.ts. Users who may not read Secrets can read its messages. Pure. */
+import { isSecretArgumentName } from '../../lib/domain/workloads/secret-arguments.ts'
 
 const START_CAUSES = ['executable file not found', 'no such file or directory', 'permission denied', 'is a directory']
 

@@ -5,9 +5,9 @@
 
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { restartsLikeDocker } from '../../lib/domain/workloads/restart-policy.ts'
 import { run } from '../../lib/os/command.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
-import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
 import { uidOf } from '../bound-objects.ts'
 import { AGENT_UNIT, ensureShutdownUnit, isAgentService, ORDER_UNIT, SYSTEMCTL_MS } from '../shutdown-units.ts'
 import { LABEL } from './engine.ts'

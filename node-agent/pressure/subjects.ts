@@ -1,8 +1,8 @@
 /** The identity of a pod or Unit that the machine may act against. Pure. */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { ownerChain } from '../../lib/workloads/owner-chain.ts'
-import { controllerUid } from '../../lib/workloads/owner-references.ts'
+import { ownerChain } from '../../lib/domain/workloads/owner-chain.ts'
+import { controllerUid } from '../../lib/domain/workloads/owner-references.ts'
 import { uidOf } from '../bound-objects.ts'
 
 export type Subject = { readonly pod: Readonly<Pod> } | { readonly unit: Readonly<Unit> }

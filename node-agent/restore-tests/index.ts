@@ -1,11 +1,11 @@
 /** Runs the RestoreTests that are assigned to this machine, one at a time, and reports their results. */
 import { setMaxListeners } from 'node:events'
 import { RestoreTest, type RestoreTestStatus } from '../../crds/backup/restore-test.ts'
-import { isTestAssigned } from '../../crds/backup/restore-test-history.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import { isTestAssigned } from '../../lib/domain/backups/restore-test-history.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { type Host, removeScratch, runTest } from './run.ts'

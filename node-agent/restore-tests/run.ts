@@ -7,15 +7,15 @@ import {
   type RestoreTest,
   type RestoreTestStatus,
 } from '../../crds/backup/restore-test.ts'
-import { requestedSource } from '../../crds/backup/restore-test-history.ts'
 import { sourceKey } from '../../crds/backup/volume-backup.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { abandonAfterAbort } from '../../lib/async/abandon.ts'
+import { requestedSource } from '../../lib/domain/backups/restore-test-history.ts'
+import { loadRepository } from '../../lib/domain/restic/repository.ts'
+import { type RestoredDirectory, restoreSnapshot } from '../../lib/domain/restic/restore.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { listIfExists } from '../../lib/os/files.ts'
-import { loadRepository } from '../../lib/restic/repository.ts'
-import { type RestoredDirectory, restoreSnapshot } from '../../lib/restic/restore.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { createHangGuard } from '../hang-guard.ts'

@@ -1,6 +1,6 @@
 /** The scratch space of a restore test, and the limit on its size. */
 import { join } from 'node:path'
-import type { RestoredDirectory } from '../../lib/restic/restore.ts'
+import type { RestoredDirectory } from '../../lib/domain/restic/restore.ts'
 import { formatBytes } from '../../lib/util/quantities.ts'
 import { readDisk } from '../pods/pressure/monitor.ts'
 import { findShortages, type Threshold } from '../pods/pressure/thresholds.ts'

@@ -4,7 +4,7 @@
  */
 import type { ServerResponse } from 'node:http'
 import { constants } from 'node:os'
-import type { ActionResponse, ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
+import type { ActionResponse, ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { KILL_TARGETS, type KillTarget, type UnitDriver } from '../units/driver.ts'
 

@@ -1,9 +1,9 @@
 /** Serves the journal of a unit or of the whole machine, and the access log of an Ingress, over HTTP. */
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
-import { RETENTION_PARAMETER } from '../../lib/agent-api/access-log.ts'
-import { formatJournalEntry } from '../../lib/agent-api/journal-entry.ts'
-import { renderLine } from '../../lib/agent-api/log-text.ts'
+import { RETENTION_PARAMETER } from '../../lib/domain/agent-api/access-log.ts'
+import { formatJournalEntry } from '../../lib/domain/agent-api/journal-entry.ts'
+import { renderLine } from '../../lib/domain/agent-api/log-text.ts'
 import { isTrue } from '../../lib/http/query.ts'
 import type { Traffic } from '../ingress/traffic.ts'
 import type { JournalOptions, UnitDriver } from '../units/driver.ts'

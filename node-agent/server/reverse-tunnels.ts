@@ -8,13 +8,6 @@ import type { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { REACHABLE, REACHABLE_REASONS } from '../../crds/machine/reachable.ts'
-import {
-  asConnection,
-  REVERSE_TUNNEL_PATH,
-  REVERSE_TUNNEL_PROTOCOL,
-  startSession,
-} from '../../lib/agent-api/reverse-tunnel.ts'
 import { createBackoff } from '../../lib/async/backoff.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
@@ -24,6 +17,13 @@ import { upgradeConnection } from '../../lib/client/upgrade.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
+import {
+  asConnection,
+  REVERSE_TUNNEL_PATH,
+  REVERSE_TUNNEL_PROTOCOL,
+  startSession,
+} from '../../lib/domain/agent-api/reverse-tunnel.ts'
+import { REACHABLE, REACHABLE_REASONS } from '../../lib/domain/machines/reachable.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 

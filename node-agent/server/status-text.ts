@@ -1,5 +1,5 @@
 /** A unit's status as text: the output of `systemctl status`, or a short equivalent without systemd. */
-import type { ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
+import type { ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
 import { run } from '../../lib/os/command.ts'
 import type { UnitDriver } from '../units/driver.ts'
 

@@ -4,9 +4,9 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
-import { comparePortClaims, formatClaim } from '../../crds/kubernetes/port-claims.ts'
 import { isServerSlice } from '../../crds/subnet/server-slices.ts'
 import { addToGroup, removeFromGroup } from '../../lib/client/object-index.ts'
+import { comparePortClaims, formatClaim } from '../../lib/domain/ports/claims.ts'
 import type { DepartingPorts } from './departures.ts'
 import {
   backendsOf,

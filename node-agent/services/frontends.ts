@@ -4,9 +4,9 @@ import { isDeepStrictEqual } from 'node:util'
 import { selectsComposePods } from '../../crds/kubernetes/compose-labels.ts'
 import { forwardsAllPorts } from '../../crds/kubernetes/docker-annotations.ts'
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
-import { opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
 import { contains, parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import { isInServiceRange, reservedFor } from '../../crds/subnet/service-range.ts'
+import { opensLoadBalancerPorts } from '../../lib/domain/network/load-balancer.ts'
 import { isHostAddress } from '../network/service-overlap.ts'
 import {
   ANY_ADDRESS,

@@ -1,7 +1,7 @@
 /** Decides when the Service proxy reads the machine's listening sockets again. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { listServiceBindings } from '../../lib/ports/bindings.ts'
+import { listServiceBindings } from '../../lib/domain/ports/bindings.ts'
 import type { ListensAt, ServiceState } from './endpoints.ts'
 import { createListeners } from './listeners.ts'
 

@@ -3,10 +3,10 @@
  * Service that is older than the host service, or than the machine. Pure.
  */
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { isWaitingForProxy } from '../../crds/kubernetes/load-balancer.ts'
-import { findClaimTimeMs, formatClaim, readPrivilegedClaims } from '../../crds/kubernetes/port-claims.ts'
-import { INGRESS_PORTS } from '../../lib/ingress/class.ts'
-import { isWildcard } from '../../lib/ports/bindings.ts'
+import { INGRESS_PORTS } from '../../lib/domain/ingress/class.ts'
+import { isWaitingForProxy } from '../../lib/domain/network/load-balancer.ts'
+import { isWildcard } from '../../lib/domain/ports/bindings.ts'
+import { findClaimTimeMs, formatClaim, readPrivilegedClaims } from '../../lib/domain/ports/claims.ts'
 import type { ListensAt, ReservedPorts } from './endpoints.ts'
 
 /** Treats a reserved socket as listening, unless an administrator has given its port to the Service. */

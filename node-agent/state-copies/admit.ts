@@ -1,11 +1,12 @@
 /** Checks one Unit's state directories before it starts, and records them. */
-import { hasDurableState, stateDirectories, staysWithState } from '../../crds/backup/state-directories.ts'
+
 import { sourceFor, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isGlobal, parentName } from '../../crds/unit/unit-set.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
-import { copiesOf } from '../../lib/data-copies/copies.ts'
+import { hasDurableState, stateDirectories, staysWithState } from '../../lib/domain/backups/state-directories.ts'
+import { copiesOf } from '../../lib/domain/data-copies/copies.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'

@@ -1,8 +1,9 @@
 /** Decides when the state directories of this machine's Units are checked, and tracks which Units use them. */
-import { stateDirectories } from '../../crds/backup/state-directories.ts'
+
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
 import { settlesWithin } from '../../lib/async/settles-within.ts'
+import { stateDirectories } from '../../lib/domain/backups/state-directories.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { uidOf } from '../bound-objects.ts'

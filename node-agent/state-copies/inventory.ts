@@ -1,10 +1,10 @@
 /** The copies of Unit state on this machine, and the Units that use them. */
 import { randomBytes } from 'node:crypto'
 import type { Logger } from 'pino'
-import { overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { backupNamePrefix, sourceFor } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
+import { overlaps, stateDirectories } from '../../lib/domain/backups/state-directories.ts'
 import type { Directory, Entry, Ledger } from './ledger.ts'
 import { containsFiles, type DirectoryInUse, identify, type LocatedCopy, locate, resolveDirectory } from './locate.ts'
 import type { StateLocks } from './locks.ts'

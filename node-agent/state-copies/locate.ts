@@ -1,8 +1,8 @@
 /** Finds the directories of a ledger entry by their identity: in place, set aside by a transfer, or nowhere. */
 import { readdir, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { isWithin, STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
+import { isWithin, STATE_ROOT } from '../../lib/domain/backups/state-directories.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { findMountPoint, listMountPoints } from '../../lib/os/mount-points.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'

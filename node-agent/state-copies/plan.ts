@@ -1,8 +1,9 @@
 /** Decides whether a Unit may start on this machine's directories, and what is stored and reported about them. Pure. */
-import { overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
+
 import type { CopyReport } from '../../crds/machine/data-copy.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { type Copy, generationOf } from '../../lib/data-copies/copies.ts'
+import { overlaps, stateDirectories } from '../../lib/domain/backups/state-directories.ts'
+import { type Copy, generationOf } from '../../lib/domain/data-copies/copies.ts'
 import { findMountPoint } from '../../lib/os/mount-points.ts'
 import type { Directory, Entry } from './ledger.ts'
 import type { LocatedCopy } from './locate.ts'

@@ -1,7 +1,7 @@
 /** Creates the DataCopies of the ledger's entries, and reports what is on the disk. */
 import { sourceFor, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { type CopyReport, DataCopy } from '../../crds/machine/data-copy.ts'
-import type { Copy } from '../../lib/data-copies/copies.ts'
+import type { Copy } from '../../lib/domain/data-copies/copies.ts'
 import { diffReport, patchReport } from '../data-copies/report.ts'
 import { hasOwnFiles, type Inventory } from './inventory.ts'
 import { locate } from './locate.ts'

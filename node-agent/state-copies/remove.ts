@@ -1,9 +1,9 @@
 /** Deletes the directories of a copy that the controller has marked as discarded. Every step can be repeated. */
 
-import { overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
 import { settlesWithin } from '../../lib/async/settles-within.ts'
-import { type Copy, generationOf } from '../../lib/data-copies/copies.ts'
+import { overlaps, stateDirectories } from '../../lib/domain/backups/state-directories.ts'
+import { type Copy, generationOf } from '../../lib/domain/data-copies/copies.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { listMountPoints } from '../../lib/os/mount-points.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'

@@ -1,12 +1,12 @@
 /** Finds the Unit state that an agent without a ledger has left on this machine. */
 
-import { hasDurableState, overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { sourceFor, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { affects, replacedStateSuffix, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
+import { hasDurableState, overlaps, stateDirectories } from '../../lib/domain/backups/state-directories.ts'
 import { isDirectoryOpen } from '../../lib/os/open-directories.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import {

@@ -1,7 +1,7 @@
 /** The latest size of each claim's volume and each Unit's state on this machine. */
 import type { Logger } from 'pino'
 import type { Runnable } from '../../lib/controller/runnable.ts'
-import type { Copy } from '../../lib/data-copies/copies.ts'
+import type { Copy } from '../../lib/domain/data-copies/copies.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { directoryBytes } from '../pods/pressure/usage.ts'

@@ -2,7 +2,7 @@
  * Keeps 15 minutes of usage in memory, with a point every 10 s for the machine and each unit and pod. Points are
  * aligned to the wall clock, so that series from different machines can be combined.
  */
-import type { LoadSeries } from '../../lib/agent-api/stats-history.ts'
+import type { LoadSeries } from '../../lib/domain/agent-api/stats-history.ts'
 import type { UsageSample } from './sample.ts'
 import type { Usage } from './usage.ts'
 

@@ -4,9 +4,9 @@
  */
 import { availableParallelism, totalmem } from 'node:os'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { LoadSeries } from '../../lib/agent-api/stats-history.ts'
-import type { StatsSummary } from '../../lib/agent-api/stats-summary.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import type { LoadSeries } from '../../lib/domain/agent-api/stats-history.ts'
+import type { StatsSummary } from '../../lib/domain/agent-api/stats-summary.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { UnitDriver } from '../units/driver.ts'

@@ -1,5 +1,5 @@
 /** Reduces the 10-second points of the machine, its units and its pods to one point per workload and minute. */
-import { keyOf, MINUTE_MS, type UsagePoint, type UsageSubject } from '../../lib/usage/points.ts'
+import { keyOf, MINUTE_MS, type UsagePoint, type UsageSubject } from '../../lib/domain/usage/points.ts'
 import { minuteOfStep, type Point, type StepPoints, type Subject, sumOf } from './history.ts'
 
 export interface MinutePoints {

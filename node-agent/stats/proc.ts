@@ -1,6 +1,6 @@
 /** Parses machine, network and process statistics from /proc. */
 
-import type { InterfaceStats } from '../../lib/agent-api/stats-summary.ts'
+import type { InterfaceStats } from '../../lib/domain/agent-api/stats-summary.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import type { MemoryUsage, Usage } from './usage.ts'
 

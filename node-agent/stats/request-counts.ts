@@ -4,9 +4,15 @@
  */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Ingress } from '../../lib/ingress/class.ts'
+import type { Ingress } from '../../lib/domain/ingress/class.ts'
+import {
+  HOUR_MS,
+  LATENCY_BOUNDS_S,
+  MINUTE_MS,
+  type UsagePoint,
+  type UsageSubject,
+} from '../../lib/domain/usage/points.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
-import { HOUR_MS, LATENCY_BOUNDS_S, MINUTE_MS, type UsagePoint, type UsageSubject } from '../../lib/usage/points.ts'
 import { type LoggedRequest, type RequestCounter, WEBSOCKET } from '../ingress/traffic.ts'
 import type { MinutePoints } from './minutes.ts'
 

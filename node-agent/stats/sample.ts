@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
 import { totalmem } from 'node:os'
-import type { FsStats, InterfaceStats } from '../../lib/agent-api/stats-summary.ts'
+import type { FsStats, InterfaceStats } from '../../lib/domain/agent-api/stats-summary.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import type { EngineContainer } from '../pods/engine.ts'
 import { isRunning, type ObservedPod } from '../pods/observed-pod.ts'

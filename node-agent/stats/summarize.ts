@@ -8,7 +8,7 @@ import type {
   PodStats,
   Stats,
   StatsSummary,
-} from '../../lib/agent-api/stats-summary.ts'
+} from '../../lib/domain/agent-api/stats-summary.ts'
 import type { PodSample, UsageSample } from './sample.ts'
 import type { MemoryUsage, Usage } from './usage.ts'
 

@@ -6,8 +6,8 @@ import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
 import type { Unit } from '../../crds/unit/unit.ts'
-import type { ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
 import { backoffMs } from '../../lib/async/backoff.ts'
+import type { ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
 
 export interface AgentState {
   /** The objects cached on disk, by UID. */

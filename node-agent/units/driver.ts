@@ -8,8 +8,8 @@
  * - Every call has a timeout, and rejects with `DriverUnavailableError` while the manager is unreachable.
  */
 
-import type { LogLine } from '../../lib/agent-api/journal-entry.ts'
-import type { ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
+import type { LogLine } from '../../lib/domain/agent-api/journal-entry.ts'
+import type { ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
 import type { Usage } from '../stats/usage.ts'
 
 export interface UnitDriver extends UnitControl, UnitObservation, UnitAccess {

@@ -10,7 +10,7 @@ import {
   type MachineSockets,
   type UnitSockets,
 } from '../../crds/machine/listening-sockets.ts'
-import { isActive } from '../../lib/agent-api/observed-unit.ts'
+import { isActive } from '../../lib/domain/agent-api/observed-unit.ts'
 import type { AgentState } from './agent-state.ts'
 import type { ListeningSocket, UnitDriver } from './driver.ts'
 import type { DesiredUnit } from './plan.ts'

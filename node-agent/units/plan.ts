@@ -5,7 +5,7 @@
  * block other units. Its next state change triggers the next pass.
  */
 import { isEssentialHostUnit } from '../../crds/unit/unit-name.ts'
-import { isRunning, isStopping, type ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
+import { isRunning, isStopping, type ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
 import { isStaticUid } from '../bound-objects.ts'
 import type { Installed, RestartStamp, UnitRecord } from './agent-state.ts'
 import type { UnitFile } from './driver.ts'

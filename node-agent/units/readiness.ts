@@ -4,8 +4,8 @@
  */
 import type { Unit } from '../../crds/unit/unit.ts'
 import { READY } from '../../crds/unit/unit-conditions.ts'
-import { isActive, type ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
 import { findCondition, type NewCondition } from '../../lib/controller/conditions.ts'
+import { isActive, type ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type HandlerTarget, runHandler } from '../pods/probes/handler.ts'
 import { unlessPaused } from '../pods/probes/pauses.ts'

@@ -1,10 +1,10 @@
 /**
- * Makes the stamp of a rolling restart (crds/unit/unit-restart.ts) take effect exactly once. A new stamp changes the
+ * Makes the stamp of a rolling restart (lib/domain/workloads/unit-restart-request.ts) take effect exactly once. A new stamp changes the
  * unit's hash like any drop-in. This module handles the cases in which a changed hash must not restart the unit.
  */
 import type { Unit } from '../../crds/unit/unit.ts'
-import { readRestartStamp, withRestartStamp } from '../../crds/unit/unit-restart.ts'
-import { restartHash } from '../../lib/workloads/unit-hash.ts'
+import { restartHash } from '../../lib/domain/workloads/unit-hash.ts'
+import { readRestartStamp, withRestartStamp } from '../../lib/domain/workloads/unit-restart-request.ts'
 import type { RestartStamp, UnitRecord } from './agent-state.ts'
 import type { UnitDriver } from './driver.ts'
 import type { DesiredUnit } from './plan.ts'

@@ -1,6 +1,7 @@
 /** Makes systemd skip its own starts of a unit (Restart=, timers, sockets) while the unit's state is missing. Pure. */
-import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
-import type { ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
+
+import type { ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
+import { STATE_ROOT } from '../../lib/domain/backups/state-directories.ts'
 import { formatBirthTime } from '../../lib/os/files.ts'
 import type { DirectoryInUse } from '../state-copies/locate.ts'
 import type { UnitFile } from './driver.ts'

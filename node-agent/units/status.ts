@@ -14,7 +14,7 @@ import {
   isStopping,
   type ObservedUnit,
   toSystemdStatus,
-} from '../../lib/agent-api/observed-unit.ts'
+} from '../../lib/domain/agent-api/observed-unit.ts'
 import type { AgentState, UnitRecord } from './agent-state.ts'
 import type { DesiredUnit } from './plan.ts'
 

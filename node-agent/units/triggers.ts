@@ -1,7 +1,7 @@
 /** Matches timer, socket and path units with the units that they start, and tracks the runs of timers. Pure. */
 import type { Unit } from '../../crds/unit/unit.ts'
 import { readTrigger, type Trigger, type TriggerStatus } from '../../crds/unit/unit-trigger.ts'
-import type { ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
+import type { ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import type { DesiredUnit } from './plan.ts'
 import type { UnitReport } from './status.ts'

@@ -3,9 +3,9 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Lease, Machine } from '../../crds/index.ts'
+import type { CheckSettings, Workload } from '../../lib/domain/update/health-gates.ts'
 import { run } from '../../lib/os/command.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
-import type { CheckSettings, Workload } from '../../lib/update/health-gates.ts'
 import packageFile from '../../package.json' with { type: 'json' }
 import { type Health, machineHealth } from './health.ts'
 import { failedUnits, systemBus } from './system-bus.ts'

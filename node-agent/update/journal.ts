@@ -6,8 +6,8 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
+import { TrialSettings } from '../../lib/domain/update/health-gates.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
-import { TrialSettings } from '../../lib/update/health-gates.ts'
 
 const Release = z.object({
   version: z.string(),

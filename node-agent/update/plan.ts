@@ -1,6 +1,6 @@
 /** Plans the next step of a machine's update. Pure. */
 import type { Machine, UPDATE_PHASES } from '../../crds/machine/machine.ts'
-import { isSameRelease } from '../../crds/update-policy/release.ts'
+import { isSameRelease } from '../../lib/domain/update/release.ts'
 import type { EngineStatus, Slot } from './engine.ts'
 import type { Journal, ProgressAt, Release, UpdateAttempt } from './journal.ts'
 

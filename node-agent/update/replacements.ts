@@ -1,11 +1,11 @@
 /** Holds a reboot on the host while the replacements of the machine's single replicas start elsewhere. */
 import { Pod } from '../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
+import { controllerUid } from '../../lib/domain/workloads/owner-references.ts'
+import { isActive, isPodAvailable, isUnschedulable } from '../../lib/domain/workloads/pod-state.ts'
+import { awaitsReplacement, REPLACEMENT_WAIT_MS } from '../../lib/domain/workloads/replacement.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
-import { controllerUid } from '../../lib/workloads/owner-references.ts'
-import { isActive, isPodAvailable, isUnschedulable } from '../../lib/workloads/pod-state.ts'
-import { awaitsReplacement, REPLACEMENT_WAIT_MS } from '../../lib/workloads/replacement.ts'
 
 const REQUEST_MS = 5_000
 const POLL_MS = 1_000

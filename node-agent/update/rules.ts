@@ -2,7 +2,7 @@
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { evaluateWindows } from '../../crds/update-policy/reboot-windows.ts'
 import { UPDATE_DEFAULTS, type UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import { readTrialSettings, type TrialSettings } from '../../lib/update/health-gates.ts'
+import { readTrialSettings, type TrialSettings } from '../../lib/domain/update/health-gates.ts'
 
 export interface UpdateRules {
   /** Why reboots are forbidden now. */

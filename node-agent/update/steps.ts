@@ -1,5 +1,5 @@
 /** The handlers for the steps of an update plan. All are idempotent. */
-import { isSameRelease, sourceOf } from '../../crds/update-policy/release.ts'
+import { isSameRelease, sourceOf } from '../../lib/domain/update/release.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { DownloadError, type Downloads } from './download.ts'
 import { type UpdateEngine, UpdateRefusedError } from './engine.ts'

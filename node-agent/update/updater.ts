@@ -3,8 +3,8 @@
  * interrupted at any point and the next one, possibly in another boot, resumes.
  */
 import type { Logger } from 'pino'
-import { sourceOf } from '../../crds/update-policy/release.ts'
 import { backoffMs } from '../../lib/async/backoff.ts'
+import { sourceOf } from '../../lib/domain/update/release.ts'
 import type { EngineStatus } from './engine.ts'
 import type { Journal, JournalFile } from './journal.ts'
 import { type Phase, plan, type Step, type UpdateObservation } from './plan.ts'

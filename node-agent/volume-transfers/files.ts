@@ -6,6 +6,7 @@ import type { Stats } from 'node:fs'
 import { type FileHandle, lstat, opendir, rmdir, unlink } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
+import { keyedLimiter } from '../../lib/async/limiter.ts'
 import {
   type FileEntry,
   type FileReport,
@@ -13,8 +14,7 @@ import {
   MAX_FILE_ENTRIES,
   parseFilesQuery,
   splitClaimPath,
-} from '../../lib/agent-api/volume-files.ts'
-import { keyedLimiter } from '../../lib/async/limiter.ts'
+} from '../../lib/domain/agent-api/volume-files.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import { findClaimTarget, type Host } from '../backups/target.ts'

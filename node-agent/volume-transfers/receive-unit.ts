@@ -1,7 +1,6 @@
 /** Puts a Unit's state in place, and sets aside the state that was there. Every step can be repeated after a crash. */
 import { mkdir, readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { overlaps, STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import {
   readsFromSource,
   replacedStateSuffix,
@@ -10,8 +9,9 @@ import {
   VolumeTransfer,
 } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { isRunning } from '../../lib/agent-api/observed-unit.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
+import { isRunning } from '../../lib/domain/agent-api/observed-unit.ts'
+import { overlaps, STATE_ROOT } from '../../lib/domain/backups/state-directories.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { listMountPoints } from '../../lib/os/mount-points.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'

@@ -1,6 +1,5 @@
 /** Sets aside the state of Units that have left this machine, and reports to their transfers whether it is still there. */
 import { join } from 'node:path'
-import { STATE_ROOT, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import {
   hasInstalledState,
@@ -13,6 +12,7 @@ import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { STATE_ROOT, stateDirectories } from '../../lib/domain/backups/state-directories.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { findSetAside, listSetAside, type Rename, renameAll, resolveStatePath } from './state-paths.ts'

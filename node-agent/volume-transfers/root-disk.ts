@@ -1,7 +1,7 @@
 /** Protects the disk that the operating system and the other applications of a machine depend on. */
 import { stat } from 'node:fs/promises'
-import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { childController } from '../../lib/async/abort.ts'
+import { STATE_ROOT } from '../../lib/domain/backups/state-directories.ts'
 import { findMountPoint, listMountPoints, resolveLinks } from '../../lib/os/mount-points.ts'
 import { watchSpace } from '../backups/staging/scratch.ts'
 

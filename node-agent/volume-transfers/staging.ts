@@ -2,8 +2,8 @@
 
 import { chmod, mkdir, readlink, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { newVolumeName, type TransferProgress } from '../../crds/machine/volume-transfer.ts'
+import { STATE_ROOT } from '../../lib/domain/backups/state-directories.ts'
 import { syncDirectory, syncFileSystem } from '../../lib/os/durable-file.ts'
 import { findMountPoint, listMountPoints, resolveLinks } from '../../lib/os/mount-points.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'

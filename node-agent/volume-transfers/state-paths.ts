@@ -1,7 +1,7 @@
 /** Locates and renames the state directories of Units. */
 import { mkdir, readlink, realpath, rename } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
-import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
+import { STATE_ROOT } from '../../lib/domain/backups/state-directories.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'

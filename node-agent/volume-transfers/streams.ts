@@ -1,6 +1,6 @@
 /** The agent's endpoints for the import, export and files of volumes. */
-import { VOLUME_FILES_PATH } from '../../lib/agent-api/volume-files.ts'
-import { VOLUME_EXPORT_PATH, VOLUME_IMPORT_PATH } from '../../lib/agent-api/volume-streams.ts'
+import { VOLUME_FILES_PATH } from '../../lib/domain/agent-api/volume-files.ts'
+import { VOLUME_EXPORT_PATH, VOLUME_IMPORT_PATH } from '../../lib/domain/agent-api/volume-streams.ts'
 import { serveExport } from '../backups/export.ts'
 import type { Host } from '../backups/target.ts'
 import type { UpgradeHandler } from '../server/server.ts'

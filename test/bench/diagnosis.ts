@@ -1,6 +1,6 @@
 /** Measures how long a user waits for the diagnosis of a large fleet, also when the server has just started. */
 import { join } from 'node:path'
-import { DIAGNOSIS_PATH, type FleetReport } from '../../lib/diagnosis/report.ts'
+import { DIAGNOSIS_PATH, type FleetReport } from '../../lib/domain/diagnosis/report.ts'
 import { runProcess } from '../support/processes/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'

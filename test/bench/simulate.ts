@@ -1,6 +1,6 @@
 /** Measures `flotilla simulate failure --each`. */
 import { join } from 'node:path'
-import type { SimulationReport } from '../../lib/workloads/simulation.ts'
+import type { SimulationReport } from '../../lib/domain/workloads/simulation.ts'
 import { runProcess } from '../support/processes/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'

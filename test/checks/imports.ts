@@ -29,11 +29,14 @@ function target({ from, specifier }: Import): string {
   return posix.normalize(posix.join(posix.dirname(from), specifier))
 }
 
+/** What every program may use. */
+const SHARED = ['crds', 'lib', 'lib/domain'] as const
+
 /** Top-level api-server files that an API uses (such as its version) must be leaves; the cycle check enforces it. */
-const SERVER_API = ['crds', 'lib', 'api-server', 'api-server/auth', 'api-server/registry'] as const
+const SERVER_API = [...SHARED, 'api-server', 'api-server/auth', 'api-server/registry'] as const
 
 /** The API client, sessions and output that commands are built on. */
-const COMMAND_BASE = ['crds', 'lib', 'bin/cli/client', 'bin/cli/terminal'] as const
+const COMMAND_BASE = [...SHARED, 'bin/cli/client', 'bin/cli/terminal'] as const
 
 /**
  * The layers, and the paths that each may import besides itself. A path does not include the layers nested in it. `*`
@@ -41,18 +44,20 @@ const COMMAND_BASE = ['crds', 'lib', 'bin/cli/client', 'bin/cli/terminal'] as co
  */
 const MAY_USE: Readonly<Record<string, readonly string[]>> = {
   crds: [],
+  // Generic code must not know the rules of any feature.
   lib: ['crds'],
-  controllers: ['crds', 'lib'],
-  'node-agent': ['crds', 'lib'],
-  'api-server/store': ['crds', 'lib'],
-  'api-server/registry': ['crds', 'lib', 'api-server/store'],
-  'api-server/auth': ['crds', 'lib'],
+  'lib/domain': ['crds', 'lib'],
+  controllers: SHARED,
+  'node-agent': SHARED,
+  'api-server/store': SHARED,
+  'api-server/registry': [...SHARED, 'api-server/store'],
+  'api-server/auth': SHARED,
   'api-server/legacy': SERVER_API,
   'api-server/legacy/etcd-v2': [...SERVER_API, 'api-server/legacy', 'api-server/store'],
   'api-server/http': [...SERVER_API, 'api-server/diagnosis', 'api-server/dry-run', 'api-server/rollout-review'],
   // These three explain and predict what the controllers do, by calling the controllers' own pure plans.
   'api-server/diagnosis': [...SERVER_API, 'controllers'],
-  'api-server/dry-run': ['crds', 'lib', 'controllers'],
+  'api-server/dry-run': [...SHARED, 'controllers'],
   'api-server/rollout-review': [...SERVER_API, 'api-server/dry-run', 'controllers'],
   // It recognizes failures with the controllers' own pure functions.
   'api-server/timeline/sources': [...SERVER_API, 'controllers'],
@@ -67,9 +72,12 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
     'api-server/dry-run',
   ],
   // The page runs in a browser, so it must not depend on the programs.
-  'bin/console/page': ['crds', 'lib'],
+  'bin/console/page': SHARED,
   'bin/console': [...COMMAND_BASE, 'api-server/address.ts', 'api-server/main.ts'],
-  'bin/cli': ['crds', 'lib'],
+  'bin/cli': SHARED,
+  'bin/compose': [...SHARED, 'bin/cli'],
+  'bin/apply': [...SHARED, 'bin/cli', 'bin/compose'],
+  'bin/completion': [...SHARED, 'bin/cli', 'bin/compose'],
   'bin/daemons': [
     ...COMMAND_BASE,
     'api-server',
@@ -79,8 +87,7 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
     'bin/console/server',
   ],
   'bin/daemons/oneshot': [
-    'crds',
-    'lib',
+    ...SHARED,
     'api-server/backups',
     'api-server/diagnosis',
     'api-server/store',
@@ -98,8 +105,8 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
     'bin/daemons',
   ],
   'bin/os': [...COMMAND_BASE, 'node-agent/update', 'bin/cli/update', 'bin/install/cloud-config.ts'],
-  'bin/production': ['crds', 'lib', 'bin/cli', 'bin/install'],
-  'bin/lab': ['crds', 'lib', 'bin/os/host'],
+  'bin/production': [...SHARED, 'bin/cli', 'bin/install'],
+  'bin/lab': [...SHARED, 'bin/os/host'],
   'bin/up': [
     ...COMMAND_BASE,
     'api-server/main.ts',
@@ -112,7 +119,10 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
   ],
   'bin/program.ts': [
     'lib',
+    'bin/apply',
     'bin/cli',
+    'bin/completion',
+    'bin/compose',
     'bin/console',
     'bin/daemons',
     'bin/daemons/oneshot',
@@ -123,15 +133,23 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
     'bin/up',
   ],
   'bin/root-command.ts': ['lib', 'bin/cli', 'bin/daemons'],
-  'bin/precompiled': ['bin/cli', 'bin/daemons', 'bin/production', 'bin/program.ts', 'bin/root-command.ts'],
+  'bin/precompiled': [
+    'bin/apply',
+    'bin/cli',
+    'bin/completion',
+    'bin/compose',
+    'bin/daemons',
+    'bin/production',
+    'bin/program.ts',
+    'bin/root-command.ts',
+  ],
   'bin/flotilla.ts': ['bin/main.ts', 'bin/precompiled'],
   'bin/main.ts': ['lib', 'bin/cli/terminal', 'bin/daemons', 'bin/program.ts'],
   // The reference pages are generated from the kinds, the metrics, the commands and the keys of Compose files.
   'bin/scripts': [
-    'crds',
-    'lib',
+    ...SHARED,
     'api-server/http/server/metrics.ts',
-    'bin/cli/compose/mapping/keys.ts',
+    'bin/compose/mapping/keys.ts',
     'bin/console/build.mjs',
     'bin/program.ts',
   ],

@@ -21,7 +21,7 @@ const RELEASED_CLIENT = 'lib/client/client.ts'
 const RELEASED_TIMEOUTS = 'lib/time/timeouts.ts'
 
 /** The build, the files that it reads, and the scripts that bundle and launch it. */
-const BUILD_PATHS = ['dist', 'prebuilds', 'manifests/install', 'bin/scripts']
+const BUILD_PATHS = ['dist', 'prebuilds', 'bin/scripts']
 
 export function installCurrentProduct(tree: string, sources: TestSources): void {
   copyBuild(tree)
@@ -36,6 +36,8 @@ export function installCurrentProduct(tree: string, sources: TestSources): void 
 function copyBuild(tree: string): void {
   const filter = (path: string): boolean => path !== join(ROOT, 'dist/package')
   for (const path of BUILD_PATHS) cpSync(join(ROOT, path), join(tree, path), { recursive: true, filter })
+  // The release's tests read the service files and scripts from this directory.
+  cpSync(join(ROOT, 'bin/install/files'), join(tree, 'manifests/install'), { recursive: true })
   // Tests compare the version that a command prints with this one.
   const manifestPath = join(tree, 'package.json')
   const manifest: object = JSON.parse(readFileSync(manifestPath, 'utf8'))

@@ -2,7 +2,7 @@
 import { posix } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { Pod } from '../../crds/index.ts'
-import { isReady } from '../../lib/workloads/pod-state.ts'
+import { isReady } from '../../lib/domain/workloads/pod-state.ts'
 import {
   type ComposeFleet,
   type PodContainer,

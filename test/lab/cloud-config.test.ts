@@ -189,7 +189,7 @@ const machineSeen = () => get<Machine>('machine web-7')
 /** Boots as a host on which the package was installed and `flotilla install cloud-config` was run. */
 function boot(name: string, config: string, units: Readonly<Record<string, string>> = {}): Promise<LabMachine> {
   const installed = ['cloud-config', 'server', 'controllers'].map((part) => {
-    const text = readFileSync(join(ROOT, `manifests/install/flotilla-${part}.service`), 'utf8')
+    const text = readFileSync(join(ROOT, `bin/install/files/flotilla-${part}.service`), 'utf8')
     const content = text.replace('/usr/bin/flotilla', PROGRAM)
     return { name: `flotilla-${part}.service`, content, enable: part === 'cloud-config' }
   })

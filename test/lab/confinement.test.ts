@@ -1,7 +1,7 @@
 // extended, deadline: 600 s
 /** Workloads without limits on a machine with 1 GiB and 2,000 tasks. test/faults/small-hosts has the whole site. */
 import * as assert from 'uvu/assert'
-import type { FleetReport } from '../../lib/diagnosis/report.ts'
+import type { FleetReport } from '../../lib/domain/diagnosis/report.ts'
 import { type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { importBusyboxScript } from '../support/pods/import-busybox.ts'
 import { flotilla } from '../support/processes/product.ts'

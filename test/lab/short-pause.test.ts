@@ -2,7 +2,7 @@
 /** A machine that is paused for longer than its lease runs the only replica of a Service. */
 import * as assert from 'uvu/assert'
 import { Pod, Service } from '../../crds/index.ts'
-import { isPodAvailable } from '../../lib/workloads/pod-state.ts'
+import { isPodAvailable } from '../../lib/domain/workloads/pod-state.ts'
 import { startServiceClient } from '../support/availability/service-client.ts'
 import {
   buildPodServers,

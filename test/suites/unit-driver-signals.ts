@@ -1,6 +1,6 @@
 /** Unit driver contract tests for signals and logs; part of unit-driver-suite.ts. */
 import * as assert from 'uvu/assert'
-import { type JournalEntry, parseEntry } from '../../lib/agent-api/journal-entry.ts'
+import { type JournalEntry, parseEntry } from '../../lib/domain/agent-api/journal-entry.ts'
 import type { UnitDriver } from '../../node-agent/units/driver.ts'
 import type { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'

@@ -1,7 +1,7 @@
 /** A namespace's Pod Security labels, parsed. */
 
 import type { Metadata } from '../../../crds/kind/kind.ts'
-import { POD_SECURITY } from '../../../crds/kubernetes/pod-security.ts'
+import { POD_SECURITY } from '../../../lib/domain/workloads/pod-security.ts'
 import { type Cause, invalidValue } from '../../registry/errors.ts'
 
 /** From the least to the most restrictive. */

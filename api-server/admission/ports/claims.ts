@@ -1,6 +1,6 @@
 /** Records a Service's port claims in the write that makes them, so that no agent sees a new port without its time. */
 import { Service } from '../../../crds/kubernetes/index.ts'
-import { PORT_CLAIMS, recordPortClaims } from '../../../crds/kubernetes/port-claims.ts'
+import { PORT_CLAIMS, recordPortClaims } from '../../../lib/domain/ports/claims.ts'
 import type { AdmissionPlugin } from '../../registry/admission.ts'
 import type { PluginContext } from '../dynamic/context.ts'
 import { hasRootAccess } from '../root-access.ts'

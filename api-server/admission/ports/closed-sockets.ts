@@ -1,6 +1,5 @@
 /** Keeps the port of a host service reserved after its socket has left the Machine's status. */
 import { Machine, Unit } from '../../../crds/index.ts'
-import { formatClaim } from '../../../crds/kubernetes/port-claims.ts'
 import {
   belongsToHostService,
   FIRST_EPHEMERAL_PORT,
@@ -8,6 +7,7 @@ import {
   MAX_MACHINE_SOCKETS,
   type MachineSocket,
 } from '../../../crds/machine/listening-sockets.ts'
+import { formatClaim } from '../../../lib/domain/ports/claims.ts'
 import type { AdmissionPlugin } from '../../registry/admission.ts'
 import type { Registry } from '../../registry/registry.ts'
 

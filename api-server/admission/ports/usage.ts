@@ -2,13 +2,24 @@
 import { Machine, Subnet, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { EndpointSlice, Pod, Service } from '../../../crds/kubernetes/index.ts'
-import { formatClaim } from '../../../crds/kubernetes/port-claims.ts'
 import { isAgentSocket } from '../../../crds/machine/listening-sockets.ts'
 import { isServerSlice } from '../../../crds/subnet/server-slices.ts'
-import { INGRESS_PORTS, INGRESS_READY } from '../../../lib/ingress/class.ts'
-import { ALL_ADDRESSES, type Binding, isLoopback, isWildcard, listBindings } from '../../../lib/ports/bindings.ts'
-import { HOST_SERVICE, listAddresses, listReservations, type Reservation } from '../../../lib/ports/reservations.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { INGRESS_PORTS, INGRESS_READY } from '../../../lib/domain/ingress/class.ts'
+import {
+  ALL_ADDRESSES,
+  type Binding,
+  isLoopback,
+  isWildcard,
+  listBindings,
+} from '../../../lib/domain/ports/bindings.ts'
+import { formatClaim } from '../../../lib/domain/ports/claims.ts'
+import {
+  HOST_SERVICE,
+  listAddresses,
+  listReservations,
+  type Reservation,
+} from '../../../lib/domain/ports/reservations.ts'
+import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { claimIndexOf } from '../../registry/allocation.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import type { Registry } from '../../registry/registry.ts'

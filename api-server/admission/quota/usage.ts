@@ -7,8 +7,8 @@ import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind
 import { selects } from '../../../crds/kind/label-selector.ts'
 import { type Json, recordAt, recordsAt } from '../../../crds/kind/record.ts'
 import { podAffinityTerms } from '../../../crds/kubernetes/pod/affinity-terms.ts'
-import { podAmountsWithOverhead } from '../../../crds/kubernetes/pod/requests.ts'
 import { qosClass } from '../../../crds/kubernetes/pod/status.ts'
+import { podAmountsWithOverhead } from '../../../lib/domain/workloads/pod-requests.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import type { Feed } from '../../registry/feed.ts'
 

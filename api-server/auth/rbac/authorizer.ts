@@ -1,7 +1,7 @@
 /** Combines the fixed component roles, the machine authorizer, RBAC and the implied permissions, in that order. */
 
 import { API_SERVER_USER, type Identity, MASTERS_GROUP } from '../../../crds/access/identity.ts'
-import { compactRules, type PolicyRule, type RoleRef } from '../../../lib/rbac/policy.ts'
+import { compactRules, type PolicyRule, type RoleRef } from '../../../lib/domain/rbac/policy.ts'
 import { type Attributes, type Decision, decideByRole, forbiddenMessage } from '../authorize.ts'
 import { type ResourceRule, rolesOf } from '../fixed-roles.ts'
 import { decideByImplication } from '../implied-permissions.ts'

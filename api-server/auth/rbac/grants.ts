@@ -4,7 +4,6 @@
  */
 
 import type { Identity } from '../../../crds/access/identity.ts'
-import { trimEnd } from '../../../lib/encoding/trim.ts'
 import {
   type BindingObject,
   type PolicyRule,
@@ -12,7 +11,8 @@ import {
   type RoleRef,
   type Subject,
   serviceAccountUser,
-} from '../../../lib/rbac/policy.ts'
+} from '../../../lib/domain/rbac/policy.ts'
+import { trimEnd } from '../../../lib/encoding/trim.ts'
 import type { Attributes } from '../authorize.ts'
 
 /** A role that exists or that a binding references. Bindings can outlive their role. */

@@ -1,8 +1,8 @@
 /** Downloads a server's backup from the repository, and finds the key that decrypts it. */
 import { join } from 'node:path'
-import { type Repository, withKey } from '../../../lib/restic/repository.ts'
-import { restic } from '../../../lib/restic/run.ts'
-import { listSnapshots, SERVER_SOURCE, type Snapshot } from '../../../lib/restic/snapshots.ts'
+import { type Repository, withKey } from '../../../lib/domain/restic/repository.ts'
+import { restic } from '../../../lib/domain/restic/run.ts'
+import { listSnapshots, SERVER_SOURCE, type Snapshot } from '../../../lib/domain/restic/snapshots.ts'
 import { WrongKeyError } from '../../store/snapshot/blocks.ts'
 import { readSnapshot } from '../../store/snapshot/file.ts'
 import type { KeyValue, StoredFile } from '../../store/store.ts'

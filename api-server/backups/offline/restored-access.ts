@@ -1,9 +1,9 @@
 /** Finds the credentials in a backup, which a restore makes valid again even if they were revoked since. */
 import { createPublicKey } from 'node:crypto'
-import { hasExpired, readTokenSecret, TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
-import { holderOf } from '../../../crds/access/user-token.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { Secret } from '../../../crds/kubernetes/index.ts'
+import { hasExpired, readTokenSecret, TOKEN_NAMESPACE } from '../../../lib/domain/access/bootstrap-token.ts'
+import { holderOf } from '../../../lib/domain/access/user-token.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
 import { ACCOUNT_TOKEN_TYPE } from '../../auth/account-tokens.ts'
 import { kindPrefix } from '../../registry/entry.ts'

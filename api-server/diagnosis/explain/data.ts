@@ -1,9 +1,9 @@
 /** Describes a problem of a copy of data, and the commands that resolve it. Pure. */
 
-import { isDump } from '../../../crds/backup/empty-backups.ts'
 import type { VolumeBackup } from '../../../crds/backup/volume-backup.ts'
-import { findLastWithData, isDiskNewer, listBackupsOfCopy } from '../../../lib/backups/copy-backups.ts'
-import { formatRestoreCommand } from '../../../lib/backups/health.ts'
+import { findLastWithData, isDiskNewer, listBackupsOfCopy } from '../../../lib/domain/backups/copy-backups.ts'
+import { isDump } from '../../../lib/domain/backups/empty-backups.ts'
+import { formatRestoreCommand } from '../../../lib/domain/backups/health.ts'
 import {
   type Copy,
   type CopyProblem,
@@ -15,8 +15,8 @@ import {
   isLost,
   isUnknownData,
   ownerKey,
-} from '../../../lib/data-copies/copies.ts'
-import { describePeers, hasHealthyReplica, type Peers } from '../../../lib/data-copies/redundancy.ts'
+} from '../../../lib/domain/data-copies/copies.ts'
+import { describePeers, hasHealthyReplica, type Peers } from '../../../lib/domain/data-copies/redundancy.ts'
 
 type Backup = Readonly<VolumeBackup>
 

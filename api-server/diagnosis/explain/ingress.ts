@@ -3,15 +3,14 @@
 import { activationCommand } from '../../../crds/kind/inactive.ts'
 import type { Secret, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { lastAttempt } from '../../../lib/acme/attempts.ts'
-import { isRouted } from '../../../lib/acme/requests.ts'
-import { readAcmeSettings } from '../../../lib/acme/settings.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { describeCertificate, type Finding, FORBIDDEN } from '../../../lib/diagnosis/certificate.ts'
-import type { Explanation } from '../../../lib/diagnosis/report.ts'
-import { bracketed } from '../../../lib/http/host.ts'
-import { describeCertManagerFix, usesCertManager } from '../../../lib/ingress/acme.ts'
-import { resolvePort } from '../../../lib/ingress/backends.ts'
+import { lastAttempt } from '../../../lib/domain/acme/attempts.ts'
+import { isRouted } from '../../../lib/domain/acme/requests.ts'
+import { readAcmeSettings } from '../../../lib/domain/acme/settings.ts'
+import { describeCertificate, type Finding, FORBIDDEN } from '../../../lib/domain/diagnosis/certificate.ts'
+import type { Explanation } from '../../../lib/domain/diagnosis/report.ts'
+import { describeCertManagerFix, usesCertManager } from '../../../lib/domain/ingress/acme.ts'
+import { resolvePort } from '../../../lib/domain/ingress/backends.ts'
 import {
   addClassCommand,
   CLASS_NAME,
@@ -21,10 +20,11 @@ import {
   INGRESS_READY,
   type Ingress,
   type IngressClass,
-} from '../../../lib/ingress/class.ts'
-import { FIREWALL_BLOCKED, isExcluded } from '../../../lib/ingress/machines.ts'
-import { type IngressVerdict, planIngresses, type Route } from '../../../lib/ingress/plan.ts'
-import { readUsers } from '../../../lib/ingress/secrets.ts'
+} from '../../../lib/domain/ingress/class.ts'
+import { FIREWALL_BLOCKED, isExcluded } from '../../../lib/domain/ingress/machines.ts'
+import { type IngressVerdict, planIngresses, type Route } from '../../../lib/domain/ingress/plan.ts'
+import { readUsers } from '../../../lib/domain/ingress/secrets.ts'
+import { bracketed } from '../../../lib/http/host.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import type { ProxyFinding } from './proxy-failures.ts'
 

@@ -3,33 +3,33 @@
 import { REBOOT_LOCK_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
 import { describeHoldBack, isOutOfService } from '../../../crds/machine/isolation.ts'
 import { describeReboot } from '../../../crds/machine/last-reboot.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { DISK_CONDITIONS, DISK_FAILURE, describeFault, findPodFault } from '../../../crds/machine/machine-faults.ts'
-import { isPressure } from '../../../crds/machine/machine-pressure.ts'
-import { CERTIFICATE_EXPIRED, REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { isHeldByBudget } from '../../../lib/domain/diagnosis/message-compat.ts'
+import type { Explanation } from '../../../lib/domain/diagnosis/report.ts'
+import { explainUpdate, suggestUpdateSteps } from '../../../lib/domain/diagnosis/update.ts'
+import { FIREWALL_BLOCKED, INGRESS_EXCLUDED } from '../../../lib/domain/ingress/machines.ts'
+import { isDockerOverlayProblem } from '../../../lib/domain/machines/docker-overlay.ts'
 import {
   findDisconnection,
   isIsolated,
   LARGE_PACKETS_DROPPED,
   NETWORK_READY,
   NETWORK_UNAVAILABLE,
-} from '../../../crds/machine/network-isolation.ts'
-import { REACHABLE, REACHABLE_REASONS } from '../../../crds/machine/reachable.ts'
-import { RECONCILE_FAILING } from '../../../crds/machine/reconcile-failing.ts'
-import { SERVER_DOWN } from '../../../crds/machine/server-down.ts'
-import type { Unit } from '../../../crds/unit/unit.ts'
-import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
-import { findCondition } from '../../../lib/controller/conditions.ts'
-import { isHeldByBudget } from '../../../lib/diagnosis/message-compat.ts'
-import type { Explanation } from '../../../lib/diagnosis/report.ts'
-import { explainUpdate, suggestUpdateSteps } from '../../../lib/diagnosis/update.ts'
-import { FIREWALL_BLOCKED, INGRESS_EXCLUDED } from '../../../lib/ingress/machines.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { isActive } from '../../../lib/workloads/unit-state.ts'
+} from '../../../lib/domain/machines/network-isolation.ts'
+import { isPressure } from '../../../lib/domain/machines/pressure.ts'
+import { REACHABLE, REACHABLE_REASONS } from '../../../lib/domain/machines/reachable.ts'
+import { RECONCILE_FAILING } from '../../../lib/domain/machines/reconcile-failing.ts'
+import { CERTIFICATE_EXPIRED, REJOIN_HINT } from '../../../lib/domain/machines/removal.ts'
+import { SERVER_DOWN } from '../../../lib/domain/machines/server-down.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { isActive } from '../../../lib/domain/workloads/unit-state.ts'
 
 interface MachineSnapshot {
   readonly machine: Readonly<Machine>

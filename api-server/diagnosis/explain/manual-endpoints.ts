@@ -1,6 +1,6 @@
 /** Explains a Service without a selector, whose endpoints a user or an application writes. */
 import type { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
-import type { Explanation } from '../../../lib/diagnosis/report.ts'
+import type { Explanation } from '../../../lib/domain/diagnosis/report.ts'
 
 export interface BrokenEndpoint {
   readonly address: string

@@ -1,9 +1,16 @@
 /** Explains how a machine reaches its peers, and warns about pod traffic that crosses the internet unencrypted. */
-import { readPendingSwitch } from '../../../crds/subnet/backend.ts'
+
 import { isPublicAddress } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
-import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
-import { findRelay, holderOf, isDirect, readWireguard, type WireguardPeer } from '../../../crds/subnet/wireguard.ts'
+import { readPendingSwitch } from '../../../lib/domain/network/backend.ts'
+import { readSubnets } from '../../../lib/domain/network/subnet-network.ts'
+import {
+  findRelay,
+  holderOf,
+  isDirect,
+  readWireguard,
+  type WireguardPeer,
+} from '../../../lib/domain/network/wireguard.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 
 const MAX_NAMED = 3

@@ -6,13 +6,12 @@ import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { forwardsAllPorts } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { isOutsidePodNetwork } from '../../../crds/machine/network-isolation.ts'
 import { suggestSpelling } from '../../../crds/unit/ignored-settings.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { READY } from '../../../crds/unit/unit-conditions.ts'
 import { INSTANCE_OF, isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { deniesAllIngress, type Policy, selectIngressPolicies } from '../../../lib/diagnosis/network-policy.ts'
+import { deniesAllIngress, type Policy, selectIngressPolicies } from '../../../lib/domain/diagnosis/network-policy.ts'
 import {
   type Assessment,
   type Explanation,
@@ -20,9 +19,10 @@ import {
   listReadyEndpoints,
   type ProbeResult,
   type ReadyEndpoint,
-} from '../../../lib/diagnosis/report.ts'
-import { isOnLostMachine, isPodAvailable, isTerminal, servingPorts } from '../../../lib/workloads/pod-state.ts'
-import { isActive } from '../../../lib/workloads/unit-state.ts'
+} from '../../../lib/domain/diagnosis/report.ts'
+import { isOutsidePodNetwork } from '../../../lib/domain/machines/network-isolation.ts'
+import { isOnLostMachine, isPodAvailable, isTerminal, servingPorts } from '../../../lib/domain/workloads/pod-state.ts'
+import { isActive } from '../../../lib/domain/workloads/unit-state.ts'
 import { explainManualEndpoints, type ManualEndpoints, NO_ENDPOINTS } from './manual-endpoints.ts'
 import { explainPod } from './pod.ts'
 

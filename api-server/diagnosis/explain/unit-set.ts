@@ -1,10 +1,10 @@
 /** Explains the state of a replicated or Global unit: its rollout or its restart. */
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../../crds/unit/unit-conditions.ts'
-import { findUnfinishedRestart, type Restart } from '../../../crds/unit/unit-restart.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import type { Explanation } from '../../../lib/diagnosis/report.ts'
-import { describeRestartProgress } from '../../../lib/diagnosis/restart.ts'
+import type { Explanation } from '../../../lib/domain/diagnosis/report.ts'
+import { describeRestartProgress } from '../../../lib/domain/diagnosis/restart.ts'
+import { findUnfinishedRestart, type Restart } from '../../../lib/domain/workloads/unit-restart-request.ts'
 
 /** Undefined for a Global unit that has no status yet. */
 export function explainUnitSet(set: Readonly<Unit>): Explanation | undefined {

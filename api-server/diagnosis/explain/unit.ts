@@ -2,12 +2,6 @@
 
 import type { Rejection } from '../../../controllers/scheduler/rules/rule.ts'
 import type { Diagnosis, MachineVerdict } from '../../../controllers/scheduler/simulate.ts'
-import {
-  hasDurableState,
-  STATE_ROOT,
-  stateDirectories,
-  staysWithState,
-} from '../../../crds/backup/state-directories.ts'
 import { age } from '../../../crds/kind/age.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -18,12 +12,18 @@ import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { isBoundByOwner, isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import {
+  hasDurableState,
+  STATE_ROOT,
+  stateDirectories,
+  staysWithState,
+} from '../../../lib/domain/backups/state-directories.ts'
+import {
   findUnreadyMachine,
   parseIgnoredSettings,
   parseRefusal,
   parseSchedulingFailure,
-} from '../../../lib/diagnosis/message-compat.ts'
-import type { Explanation } from '../../../lib/diagnosis/report.ts'
+} from '../../../lib/domain/diagnosis/message-compat.ts'
+import type { Explanation } from '../../../lib/domain/diagnosis/report.ts'
 import { explainUnitSet } from './unit-set.ts'
 
 export interface UnitSnapshot {

@@ -4,8 +4,6 @@
  */
 
 import { exceedsRequest } from '../../../controllers/persistent-volumes/matching.ts'
-import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
-import { CA_EXPIRY_ANNOTATION, userOf, userTokenName } from '../../../crds/access/user-token.ts'
 import {
   LoadedImage,
   Machine,
@@ -17,14 +15,16 @@ import {
 } from '../../../crds/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import * as network from '../../../crds/kubernetes/network.ts'
-import { UNCLEAN_SHUTDOWN } from '../../../crds/machine/host-crash.ts'
-import { EARLY_ERASURE, isMachineWarning } from '../../../crds/machine/machine-warnings.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import type { Assessment, Notice, Problem } from '../../../lib/diagnosis/report.ts'
-import type { Ingress } from '../../../lib/ingress/class.ts'
+import { TOKEN_NAMESPACE } from '../../../lib/domain/access/bootstrap-token.ts'
+import { CA_EXPIRY_ANNOTATION, userOf, userTokenName } from '../../../lib/domain/access/user-token.ts'
+import type { Assessment, Notice, Problem } from '../../../lib/domain/diagnosis/report.ts'
+import type { Ingress } from '../../../lib/domain/ingress/class.ts'
+import { UNCLEAN_SHUTDOWN } from '../../../lib/domain/machines/host-crash.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { EARLY_ERASURE, isMachineWarning } from '../../../lib/domain/machines/warnings.ts'
 import { CA_DAYS } from '../../../lib/pki/certificates.ts'
 import { bundleExpiryMs, describeExpiry, KEYRING_WARNING_MS, MAX_WARNING_MS } from '../../../lib/pki/expiry.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { PartialObject, View } from '../view.ts'
 import { findExpiringCertificates } from './ingress.ts'
 import { findLeftBehindData } from './left-behind-data.ts'

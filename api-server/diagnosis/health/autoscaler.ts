@@ -2,8 +2,8 @@
 import { Unit } from '../../../crds/index.ts'
 import type { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
 import type { Deployment } from '../../../crds/kubernetes/index.ts'
-import { parseMetricFailure } from '../../../lib/diagnosis/message-compat.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import { parseMetricFailure } from '../../../lib/domain/diagnosis/message-compat.ts'
+import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import { WORKLOADS } from '../owners.ts'
 import type { View } from '../view.ts'
 import {

@@ -1,8 +1,8 @@
 /** The health of the backup repository. */
 import { type BackupRepository, findDamage, type RepositoryTask } from '../../../crds/backup/backup-repository.ts'
 import { age } from '../../../crds/kind/age.ts'
-import type { Assessment, Cause, Notice, Problem } from '../../../lib/diagnosis/report.ts'
-import { READ_ONLY } from '../../../lib/restic/repository.ts'
+import type { Assessment, Cause, Notice, Problem } from '../../../lib/domain/diagnosis/report.ts'
+import { READ_ONLY } from '../../../lib/domain/restic/repository.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import type { View } from '../view.ts'
 import { HEALTHY, toBriefAssessment, toObjectRef } from './result.ts'

@@ -2,7 +2,6 @@
 import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { templateKey } from '../../../crds/backup/replica-backups.ts'
-import { stateDirectories } from '../../../crds/backup/state-directories.ts'
 import {
   type BackupSource,
   backupsOf,
@@ -16,10 +15,17 @@ import { DataCopy, Lease, PersistentVolume, PersistentVolumeClaim, Unit } from '
 import { age } from '../../../crds/kind/age.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
-import { type BackupHealth, type BackupProblem, judgeBackups } from '../../../lib/backups/health.ts'
-import { expectsBackups } from '../../../lib/backups/schedule.ts'
-import { ownerKey } from '../../../lib/data-copies/copies.ts'
-import { type Assessment, type Cause, CONTROL_PLANE, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
+import { type BackupHealth, type BackupProblem, judgeBackups } from '../../../lib/domain/backups/health.ts'
+import { expectsBackups } from '../../../lib/domain/backups/schedule.ts'
+import { stateDirectories } from '../../../lib/domain/backups/state-directories.ts'
+import { ownerKey } from '../../../lib/domain/data-copies/copies.ts'
+import {
+  type Assessment,
+  type Cause,
+  CONTROL_PLANE,
+  type Notice,
+  type Problem,
+} from '../../../lib/domain/diagnosis/report.ts'
 import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
 import type { Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'

@@ -1,18 +1,18 @@
 /** The health of the control plane: leader, store, disk space, certificates, clocks, versions and backups. */
 
+import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../../crds/group.ts'
+import { Lease, Machine } from '../../../crds/index.ts'
+import { humanDuration } from '../../../crds/kind/age.ts'
 import {
   CREDENTIAL_NAMESPACE,
   describeRenewal,
   EXPIRED_KUBECONFIG_HINT,
   readCredentialRecord,
-} from '../../../crds/access/credential-record.ts'
-import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../../crds/group.ts'
-import { Lease, Machine } from '../../../crds/index.ts'
-import { humanDuration } from '../../../crds/kind/age.ts'
-import { type Assessment, type Cause, CONTROL_PLANE, isStoreOutage } from '../../../lib/diagnosis/report.ts'
+} from '../../../lib/domain/access/credential-record.ts'
+import { type Assessment, type Cause, CONTROL_PLANE, isStoreOutage } from '../../../lib/domain/diagnosis/report.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import type { CertificateStatus, ServerStatus } from '../../../lib/domain/server-api/server-status.ts'
 import { describeExpiry, needsReplacement } from '../../../lib/pki/expiry.ts'
-import type { CertificateStatus, ServerStatus } from '../../../lib/server-api/server-status.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
 import type { ControlPlaneState } from '../source.ts'
 import type { View } from '../view.ts'

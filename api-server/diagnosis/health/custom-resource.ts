@@ -1,7 +1,7 @@
 /** The health of custom resources, APIServices and CustomResourceDefinitions, from their conditions. */
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
 import { isRecord } from '../../../crds/kind/record.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import {
   findReadiness,
   findUnhealthyCondition,

@@ -3,7 +3,6 @@
  * health of a running workload unchanged, so they cannot fail a rollout.
  */
 
-import { hasDurableState } from '../../../crds/backup/state-directories.ts'
 import {
   type BackupSource,
   completedBackups,
@@ -13,9 +12,9 @@ import {
 } from '../../../crds/backup/volume-backup.ts'
 import { DataCopy, Machine, PersistentVolumeClaim, Pod, StatefulSet, Unit, VolumeBackup } from '../../../crds/index.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
-import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { heldBy } from '../../../crds/machine/volume-directories.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
+import { hasDurableState } from '../../../lib/domain/backups/state-directories.ts'
 import {
   type Copy,
   type CopyProblem,
@@ -24,9 +23,10 @@ import {
   isKept,
   isUnknownData,
   ownerKey,
-} from '../../../lib/data-copies/copies.ts'
-import { findPeers, type RedundancySources } from '../../../lib/data-copies/redundancy.ts'
-import { type Assessment, type Cause, formatRef, type Problem } from '../../../lib/diagnosis/report.ts'
+} from '../../../lib/domain/data-copies/copies.ts'
+import { findPeers, type RedundancySources } from '../../../lib/domain/data-copies/redundancy.ts'
+import { type Assessment, type Cause, formatRef, type Problem } from '../../../lib/domain/diagnosis/report.ts'
+import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { type DataFinding, explainCopyProblem } from '../explain/data.ts'
 import { forEachYielding, type Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'

@@ -1,7 +1,7 @@
 /** The health of a DNSName, from the controller's last check of its records. */
 import type { DNSName } from '../../../crds/dns/dns-name.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import type { View } from '../view.ts'
 import { APPLY_GRACE_MS, afterGrace, failed, HEALTHY, MINUTE_MS, PROGRESSING, toBriefAssessment } from './result.ts'
 

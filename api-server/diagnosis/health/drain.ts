@@ -1,13 +1,18 @@
 /** The health of drains, removals and volume transfers. */
 import { UNDO_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
-import { hasActiveRequest, hasFailedRequest, REQUESTED_BY, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isFinished, transferOperation, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { findLaterAttempt, isOpenFailure, wasRefused } from '../../../lib/data-copies/failed-transfers.ts'
-import { drainOperation } from '../../../lib/diagnosis/drain.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import { findLaterAttempt, isOpenFailure, wasRefused } from '../../../lib/domain/data-copies/failed-transfers.ts'
+import { drainOperation } from '../../../lib/domain/diagnosis/drain.ts'
+import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
+import {
+  hasActiveRequest,
+  hasFailedRequest,
+  REQUESTED_BY,
+  requestStatus,
+} from '../../../lib/domain/machines/drain-request.ts'
 import type { View } from '../view.ts'
 import {
   afterGrace,

@@ -1,6 +1,6 @@
 /** Reports a Compose service that has failed and that its restart policy leaves stopped. */
 import { isServiceObject, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
-import { isFailure, listExits } from '../../../lib/workloads/exits.ts'
+import { isFailure, listExits } from '../../../lib/domain/workloads/exits.ts'
 import type { PartialObject } from '../view.ts'
 import { failed, type HealthResult } from './result.ts'
 

@@ -1,8 +1,8 @@
 /** What the arrival of a machine's heartbeats shows before its lease expires. */
 import { Machine } from '../../../crds/index.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
-import type { Notice } from '../../../lib/diagnosis/report.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import type { Notice } from '../../../lib/domain/diagnosis/report.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import type { View } from '../view.ts'
 import { toObjectRef } from './result.ts'
 

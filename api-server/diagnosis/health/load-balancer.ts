@@ -1,8 +1,8 @@
 /** The health of a LoadBalancer Service's ports on the machines. */
 import type { Service } from '../../../crds/kubernetes/index.ts'
-import { findPortsError, PORT_IN_USE } from '../../../crds/kubernetes/load-balancer.ts'
-import type { Assessment, Extent } from '../../../lib/diagnosis/report.ts'
-import { ALLOWED_PORTS } from '../../../lib/ports/allowed-ports.ts'
+import type { Assessment, Extent } from '../../../lib/domain/diagnosis/report.ts'
+import { findPortsError, PORT_IN_USE } from '../../../lib/domain/network/load-balancer.ts'
+import { ALLOWED_PORTS } from '../../../lib/domain/ports/allowed-ports.ts'
 import type { View } from '../view.ts'
 import { APPLY_GRACE_MS, afterGrace, failed, toAssessment } from './result.ts'
 

@@ -1,7 +1,7 @@
 /** The health of a Service without a selector. No controller withdraws its endpoints, so their targets are checked. */
 import { EndpointSlice, Machine, Pod, type Service, StatefulSet } from '../../../crds/index.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import type { BrokenEndpoint } from '../explain/manual-endpoints.ts'
 import { byService } from '../indexers.ts'
 import type { View } from '../view.ts'

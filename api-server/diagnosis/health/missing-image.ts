@@ -3,7 +3,7 @@ import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-r
 import { currentImageStatus, LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { isComposeBuild, isNamespaceReference, normalizeReference } from '../../../crds/image/reference.ts'
 import { Machine, type Pod } from '../../../crds/index.ts'
-import { canSendImage, selectBuild } from '../../../lib/images/holders.ts'
+import { canSendImage, selectBuild } from '../../../lib/domain/images/holders.ts'
 import { listContainerStatuses } from '../containers.ts'
 import type { View } from '../view.ts'
 

@@ -4,21 +4,21 @@ import { claimNames } from '../../../controllers/scheduler/volume-claims.ts'
 import { ConfigMap, Machine, NetworkPolicy, PersistentVolumeClaim, type Pod, Secret } from '../../../crds/index.ts'
 import { healthCheckOverrides } from '../../../crds/kubernetes/docker-annotations.ts'
 import { RESIZED } from '../../../crds/kubernetes/pod/resize.ts'
-import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
-import { HOST_CRASHED } from '../../../crds/machine/host-crash.ts'
 import { DEFAULT_SERVICE_RANGE } from '../../../crds/subnet/service-range.ts'
-import { isRestartingProbeFailure } from '../../../lib/diagnosis/message-compat.ts'
-import { explainEgress, type Policy } from '../../../lib/diagnosis/network-policy.ts'
-import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
-import { isInterruption } from '../../../lib/workloads/exits.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { isRestartingProbeFailure } from '../../../lib/domain/diagnosis/message-compat.ts'
+import { explainEgress, type Policy } from '../../../lib/domain/diagnosis/network-policy.ts'
+import type { Assessment, ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
+import { HOST_CRASHED } from '../../../lib/domain/machines/host-crash.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { isInterruption } from '../../../lib/domain/workloads/exits.ts'
+import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import {
   hasLostContainers,
   isOnLostMachine,
   isPodAvailable,
   schedulingRefusal,
-} from '../../../lib/workloads/pod-state.ts'
-import { restartsLikeDocker, STABLE_RUN_MS, wasStableRun } from '../../../lib/workloads/restart-policy.ts'
+} from '../../../lib/domain/workloads/pod-state.ts'
+import { restartsLikeDocker, STABLE_RUN_MS, wasStableRun } from '../../../lib/domain/workloads/restart-policy.ts'
 import {
   type ContainerStatus,
   containerLabel,

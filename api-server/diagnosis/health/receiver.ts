@@ -1,7 +1,7 @@
 /** The health of a NotificationReceiver, from the result of its last request. */
 import type { NotificationReceiver } from '../../../crds/notification/receiver.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import type { View } from '../view.ts'
 import { APPLY_GRACE_MS, afterGrace, failed, HEALTHY, toBriefAssessment } from './result.ts'
 

@@ -3,7 +3,7 @@ import { isCurrentSeries, locateSeries, MAX_GAP_MS, SERIES_NAME_PREFIX } from '.
 import { type Deployment, Event, Pod, Unit } from '../../../crds/index.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import { listContainerStatuses } from '../containers.ts'
 import type { Indexer } from '../object-index.ts'
 import { findTopOwner, WORKLOADS } from '../owners.ts'

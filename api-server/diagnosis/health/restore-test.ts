@@ -4,13 +4,6 @@ import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { isReplicaBackup, listCoveredNames } from '../../../crds/backup/replica-backups.ts'
 import {
-  isTestFinished,
-  lastTestSuccessTime,
-  testedSources,
-  testHistory,
-  testTimeMs,
-} from '../../../crds/backup/restore-test-history.ts'
-import {
   type BackupSource,
   backupTimeMs,
   completedBackups,
@@ -19,8 +12,15 @@ import {
 } from '../../../crds/backup/volume-backup.ts'
 import { PersistentVolumeClaim, RestoreTest, Unit } from '../../../crds/index.ts'
 import { age } from '../../../crds/kind/age.ts'
-import { checkRestoreTest } from '../../../lib/backups/health.ts'
-import type { Assessment, Problem } from '../../../lib/diagnosis/report.ts'
+import { checkRestoreTest } from '../../../lib/domain/backups/health.ts'
+import {
+  isTestFinished,
+  lastTestSuccessTime,
+  testedSources,
+  testHistory,
+  testTimeMs,
+} from '../../../lib/domain/backups/restore-test-history.ts'
+import type { Assessment, Problem } from '../../../lib/domain/diagnosis/report.ts'
 import type { Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
 import { byState, readBackups, toBackupProblem } from './backup.ts'

@@ -9,7 +9,7 @@ import {
   type Health,
   type ObjectRef,
   type Operation,
-} from '../../../lib/diagnosis/report.ts'
+} from '../../../lib/domain/diagnosis/report.ts'
 import type { PartialObject, View } from '../view.ts'
 
 export interface HealthResult extends Extent {

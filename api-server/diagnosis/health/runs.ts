@@ -3,7 +3,7 @@ import { Unit } from '../../../crds/index.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { parseTimeSpanMs } from '../../../crds/unit/time-span.ts'
 import { parseValidUnit, readTrigger } from '../../../crds/unit/unit-trigger.ts'
-import type { Explanation } from '../../../lib/diagnosis/report.ts'
+import type { Explanation } from '../../../lib/domain/diagnosis/report.ts'
 import type { View } from '../view.ts'
 import { afterGrace, failed, type HealthResult, MINUTE_MS } from './result.ts'
 

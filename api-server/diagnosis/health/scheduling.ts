@@ -5,7 +5,7 @@ import { type Diagnosis, diagnose } from '../../../controllers/scheduler/simulat
 import type { Storage } from '../../../controllers/scheduler/volume-claims.ts'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
-import { mentionsAnyMachine } from '../../../lib/diagnosis/message-compat.ts'
+import { mentionsAnyMachine } from '../../../lib/domain/diagnosis/message-compat.ts'
 import type { PartialObject, View } from '../view.ts'
 import { isRebooting } from './machine.ts'
 import { APPLY_GRACE_MS, afterGrace, CONTROLLER_GRACE_MS, failed, type HealthResult, PROGRESSING } from './result.ts'

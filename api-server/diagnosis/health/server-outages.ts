@@ -1,8 +1,8 @@
 /** Adds the agents' reports about their hosts' servers to the failures of the store. */
 import { Machine } from '../../../crds/machine/machine.ts'
-import { SERVER_DOWN } from '../../../crds/machine/server-down.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { describeServerOutage } from '../../../lib/diagnosis/server-outage.ts'
+import { describeServerOutage } from '../../../lib/domain/diagnosis/server-outage.ts'
+import { SERVER_DOWN } from '../../../lib/domain/machines/server-down.ts'
 import type { ControlPlaneState } from '../source.ts'
 
 type StoreFailure = ControlPlaneState['storeFailures'][number]

@@ -9,7 +9,7 @@ import {
   type ServiceRange,
 } from '../../../crds/subnet/service-range.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { parseNetworkProblem } from '../../../lib/diagnosis/message-compat.ts'
+import { parseNetworkProblem } from '../../../lib/domain/diagnosis/message-compat.ts'
 import type { View } from '../view.ts'
 import { afterGrace, CONTROLLER_GRACE_MS, failed, HEALTHY, type HealthResult } from './result.ts'
 

@@ -17,25 +17,25 @@ import {
   Subnet,
   Unit,
 } from '../../../crds/index.ts'
-import { isIsolated, isOutsidePodNetwork } from '../../../crds/machine/network-isolation.ts'
 import { contains, parseRange } from '../../../crds/subnet/ipv4-range.ts'
-import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
 import {
   deniesAllIngress,
   type Policy,
   selectIngressPolicies,
   toTargetPort,
-} from '../../../lib/diagnosis/network-policy.ts'
-import { describeSources } from '../../../lib/diagnosis/policy-sources.ts'
+} from '../../../lib/domain/diagnosis/network-policy.ts'
+import { describeSources } from '../../../lib/domain/diagnosis/policy-sources.ts'
 import {
   type Assessment,
   type Explanation,
   listReadyEndpoints,
   type ReadyEndpoint,
-} from '../../../lib/diagnosis/report.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { selectsPrimary } from '../../../lib/workloads/primary-service.ts'
+} from '../../../lib/domain/diagnosis/report.ts'
+import { isIsolated, isOutsidePodNetwork } from '../../../lib/domain/machines/network-isolation.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { readSubnets } from '../../../lib/domain/network/subnet-network.ts'
+import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
+import { selectsPrimary } from '../../../lib/domain/workloads/primary-service.ts'
 import { ENDPOINTS_PENDING, explainService, type ServiceSnapshot, selectEndpointsToProbe } from '../explain/service.ts'
 import { byLabel, byService, byTemplateLabel } from '../indexers.ts'
 import { listOwners } from '../owners.ts'

@@ -1,15 +1,15 @@
 /** The health of a Subnet. */
 
 import { Machine, Subnet } from '../../../crds/index.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import {
   describeBackend,
   formatCancelCommand,
   type PendingSwitch,
   readPendingSwitch,
-} from '../../../crds/subnet/backend.ts'
-import { findCondition } from '../../../lib/controller/conditions.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
-import { describeWait, findBlockers, hasProblem, SWITCH_PENDING } from '../../../lib/network/wireguard-switch.ts'
+} from '../../../lib/domain/network/backend.ts'
+import { describeWait, findBlockers, hasProblem, SWITCH_PENDING } from '../../../lib/domain/network/wireguard-switch.ts'
 import type { View } from '../view.ts'
 import { checkMachine } from './machine.ts'
 import { afterGrace, CONTROLLER_GRACE_MS, failed, HEALTHY, toBriefAssessment } from './result.ts'

@@ -11,13 +11,13 @@ import {
   PROGRESSING as ROLLOUT,
   SCHEDULED,
 } from '../../../crds/unit/unit-conditions.ts'
-import { findUnfinishedRestart } from '../../../crds/unit/unit-restart.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
-import { restartOperation } from '../../../lib/diagnosis/restart.ts'
-import { mayRunPeriodically } from '../../../lib/workloads/periodic-units.ts'
-import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
+import type { Assessment, ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
+import { restartOperation } from '../../../lib/domain/diagnosis/restart.ts'
+import { mayRunPeriodically } from '../../../lib/domain/workloads/periodic-units.ts'
+import { findUnfinishedRestart } from '../../../lib/domain/workloads/unit-restart-request.ts'
+import { isUnitAvailable } from '../../../lib/domain/workloads/unit-state.ts'
 import { describeExitedDaemon } from '../exited-daemon.ts'
 import { explainUnit } from '../explain/unit.ts'
 import { suggestProgramRepair } from '../explain/unit-program.ts'

@@ -6,8 +6,8 @@ import {
   listServicesWithData,
   parseServiceKey,
   UNMOUNTED_IMAGE_VOLUME,
-} from '../../../lib/workloads/container-files.ts'
-import { isActive } from '../../../lib/workloads/pod-state.ts'
+} from '../../../lib/domain/workloads/container-files.ts'
+import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { findTopOwner } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import type { Warning } from './result.ts'

@@ -1,22 +1,22 @@
 /** The health of OS updates: UpdatePolicies, their reboot locks, and the update and the reboot of each machine. */
 import { Machine, UpdatePolicy } from '../../../crds/index.ts'
 import { age } from '../../../crds/kind/age.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { listsFailedMachine } from '../../../lib/domain/diagnosis/message-compat.ts'
+import type { Assessment, Notice } from '../../../lib/domain/diagnosis/report.ts'
+import { explainUpdate, findUpdatePolicy } from '../../../lib/domain/diagnosis/update.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { needsReboot } from '../../../lib/domain/update/members.ts'
 import {
   holderOf,
   isRebootOff,
   REBOOT_BLOCKED,
   rebootLocksOf,
   strategyOf,
-} from '../../../crds/update-policy/reboot-locks.ts'
-import { CHANNEL_READY } from '../../../crds/update-policy/release.ts'
-import { findCondition } from '../../../lib/controller/conditions.ts'
-import { listsFailedMachine } from '../../../lib/diagnosis/message-compat.ts'
-import type { Assessment, Notice } from '../../../lib/diagnosis/report.ts'
-import { explainUpdate, findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
+} from '../../../lib/domain/update/reboot-locks.ts'
+import { CHANNEL_READY } from '../../../lib/domain/update/release.ts'
 import { formatTime } from '../../../lib/time/format.ts'
-import { needsReboot } from '../../../lib/update/members.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { View } from '../view.ts'
 import {
   APPLY_GRACE_MS,

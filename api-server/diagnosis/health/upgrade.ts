@@ -1,7 +1,7 @@
 /** The health of the Upgrade. */
 import { currentStatus, hasFailed, isFinished, isLeftOut, type Upgrade } from '../../../crds/upgrade/upgrade.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
-import { describeProblem, UPGRADE_OPERATION } from '../../../lib/upgrade/progress.ts'
+import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
+import { describeProblem, UPGRADE_OPERATION } from '../../../lib/domain/upgrade/progress.ts'
 import { failed, HEALTHY, PROGRESSING, toBriefAssessment, withOperation } from './result.ts'
 
 const RETRY = 'fix the cause, and run "flotilla upgrade PACKAGE.deb" again'

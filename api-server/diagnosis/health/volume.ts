@@ -17,8 +17,8 @@ import {
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
 import { isFinished, KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
-import { isUnknownData } from '../../../lib/data-copies/copies.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import { isUnknownData } from '../../../lib/domain/data-copies/copies.ts'
+import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { byHealthPrecheck, MACHINE_PREFIX } from '../indexers.ts'
 import type { PartialObject, View } from '../view.ts'

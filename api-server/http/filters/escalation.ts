@@ -14,7 +14,7 @@ import {
   RBAC_GROUP,
   type RoleObject,
   ruleText,
-} from '../../../lib/rbac/policy.ts'
+} from '../../../lib/domain/rbac/policy.ts'
 import { type Authorizer, isSuperuser } from '../../auth/rbac/authorizer.ts'
 import { forbidden, notFound, type StatusError } from '../../registry/errors.ts'
 import type { WriteOptions } from '../../registry/writes.ts'

@@ -2,7 +2,7 @@
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { HISTORY_SUBRESOURCE } from '../../../crds/machine/resource-metrics.ts'
-import { REVISIONS, UNDO } from '../../../lib/history/api.ts'
+import { REVISIONS, UNDO } from '../../../lib/client/history.ts'
 import { warningHeaders } from '../../../lib/http/warning-headers.ts'
 import { admitConnect } from '../../admission/unstored-requests.ts'
 import { definitionTerminating, methodNotAllowed } from '../../registry/errors.ts'

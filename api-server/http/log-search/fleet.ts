@@ -1,7 +1,7 @@
 /** Searches all machines, because nothing records where a deleted pod ran, and merges their lines by time. */
 import type { Machine } from '../../../crds/machine/machine.ts'
-import type { ContainerLine } from '../../../lib/logs/api.ts'
-import { mergeByTime } from '../../../lib/logs/merge.ts'
+import type { ContainerLine } from '../../../lib/domain/logs/api.ts'
+import { mergeByTime } from '../../../lib/domain/logs/merge.ts'
 import { type FoundLine, type MachineSearch, searchMachine } from './machine.ts'
 
 /** The total length of the messages in a tail, which is buffered. */

@@ -2,7 +2,7 @@
 // biome-ignore lint/style/noRestrictedImports: a streaming proxy
 import { type ClientRequest, request as httpRequest, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http'
 import { Machine, Node, Pod } from '../../../crds/index.ts'
-import { MONITORING_PATHS } from '../../../lib/agent-api/stats-summary.ts'
+import { MONITORING_PATHS } from '../../../lib/domain/agent-api/stats-summary.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { admitConnect } from '../../admission/unstored-requests.ts'
 import { startTls } from '../../backends/service-agent.ts'

@@ -7,7 +7,7 @@ import {
   type KeyResponse,
   NEXT_KEY_PATH,
   REPOSITORY_PATH,
-} from '../../../lib/restic/repository.ts'
+} from '../../../lib/domain/restic/repository.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { KeyResult, RepositoryManager } from '../../backups/repository.ts'
 import { badRequest } from '../../registry/errors.ts'

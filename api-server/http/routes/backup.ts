@@ -5,7 +5,7 @@
 import type { ServerResponse } from 'node:http'
 import type { FastifyInstance, FastifyReply } from 'fastify'
 import { drained } from '../../../lib/async/drained.ts'
-import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
+import { BACKUP_PATH } from '../../../lib/domain/server-api/backup.ts'
 import { methodNotAllowed, tooManyRequests, unauthorized } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'

@@ -7,7 +7,7 @@ import {
   type ClientConfig,
   RENEWAL_PATH,
   type ServerView,
-} from '../../../lib/server-api/client-config.ts'
+} from '../../../lib/client/client-config.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
 import type { UserCertificates } from '../../pki/user-certificates.ts'
 import { type Access, requireUser } from '../filters/access.ts'

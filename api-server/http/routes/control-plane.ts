@@ -10,7 +10,7 @@ import {
   type Condition,
   type ControlPlaneCredentials,
   type MemberReport,
-} from '../../../lib/server-api/control-plane.ts'
+} from '../../../lib/domain/server-api/control-plane.ts'
 import { methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import type { Access } from '../filters/access.ts'
 import { requireAdministrator } from '../filters/administrators.ts'

@@ -4,8 +4,13 @@ import type { FastifyInstance, FastifyRequest } from 'fastify'
 import * as z from 'zod'
 import type { Identity } from '../../../crds/access/identity.ts'
 import { Machine } from '../../../crds/index.ts'
-import { sortByUrgency } from '../../../lib/diagnosis/availability.ts'
-import { DIAGNOSIS_PATH, MAX_QUERIED_OBJECTS, type Notice, type ObjectQuery } from '../../../lib/diagnosis/report.ts'
+import { sortByUrgency } from '../../../lib/domain/diagnosis/availability.ts'
+import {
+  DIAGNOSIS_PATH,
+  MAX_QUERIED_OBJECTS,
+  type Notice,
+  type ObjectQuery,
+} from '../../../lib/domain/diagnosis/report.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
 import type { Attributes } from '../../auth/authorize.ts'
 import type { DiagnosisService, Permissions } from '../../diagnosis/diagnosis-service.ts'

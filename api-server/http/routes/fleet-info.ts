@@ -2,14 +2,14 @@
 import type { FastifyInstance } from 'fastify'
 import { IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import type * as ingress from '../../../lib/ingress/class.ts'
+import type * as ingress from '../../../lib/domain/ingress/class.ts'
 import {
   FLEET_INFO_PATH,
   type FleetInfo,
   type MachineInfo,
   SERVER_FEATURES,
-} from '../../../lib/server-api/fleet-info.ts'
-import { toMachineInfo, toPublicClass } from '../../../lib/server-api/public-facts.ts'
+} from '../../../lib/domain/server-api/fleet-info.ts'
+import { toMachineInfo, toPublicClass } from '../../../lib/domain/server-api/public-facts.ts'
 import { processLeaseDurationMs } from '../../../lib/time/timeouts.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import type { Registry } from '../../registry/registry.ts'

@@ -7,7 +7,8 @@ import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind
 import { Machine } from '../../../crds/machine/machine.ts'
 import { formatUsage, NodeMetrics, PodMetrics, UnitMetrics } from '../../../crds/machine/resource-metrics.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { type LoadSeries, STATS_HISTORY } from '../../../lib/agent-api/stats-history.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { type LoadSeries, STATS_HISTORY } from '../../../lib/domain/agent-api/stats-history.ts'
 import {
   type NodeStats,
   type PodStats,
@@ -15,11 +16,10 @@ import {
   type Stats,
   type StatsSummary,
   type UnitStats,
-} from '../../../lib/agent-api/stats-summary.ts'
-import { findCondition } from '../../../lib/controller/conditions.ts'
+} from '../../../lib/domain/agent-api/stats-summary.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { ReverseTunnels } from '../../backends/reverse-tunnels.ts'
 import { type Entry, objectOf, type RenderedObject } from '../../registry/entry.ts'
 import { StatusError, unavailable } from '../../registry/errors.ts'

@@ -2,7 +2,7 @@
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
 import { Pod } from '../../../crds/index.ts'
-import { rolloutReviewPath } from '../../../lib/server-api/rollout-review.ts'
+import { rolloutReviewPath } from '../../../lib/domain/server-api/rollout-review.ts'
 import { badRequest } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Reviewer } from '../../rollout-review/index.ts'

@@ -4,7 +4,7 @@
  * report. Key material is never returned.
  */
 import type { FastifyInstance } from 'fastify'
-import { SECRET_KEYS_PATH } from '../../../lib/server-api/secret-keys.ts'
+import { SECRET_KEYS_PATH } from '../../../lib/domain/server-api/secret-keys.ts'
 import { methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import { purgeSecretHistory } from '../../registry/history/retention.ts'
 import type { Registry } from '../../registry/registry.ts'

@@ -4,9 +4,14 @@ import * as z from 'zod'
 import { KINDS, Machine, Pod, Unit } from '../../../crds/index.ts'
 import { zoneOf } from '../../../crds/kubernetes/node-labels.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import {
+  type Finding,
+  type Impact,
+  SIMULATION_PATH,
+  type SimulationQuery,
+} from '../../../lib/domain/workloads/simulation.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { type Finding, type Impact, SIMULATION_PATH, type SimulationQuery } from '../../../lib/workloads/simulation.ts'
 import { createRedundancyNotice } from '../../diagnosis/redundancy-notice.ts'
 import type { CanRead } from '../../diagnosis/source.ts'
 import { badRequest, forbidden, notFound, unavailable } from '../../registry/errors.ts'

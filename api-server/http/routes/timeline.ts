@@ -2,8 +2,8 @@
 
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
+import { TIMELINE_PATH } from '../../../lib/domain/timeline/api.ts'
 import { DeadlineError } from '../../../lib/time/deadline.ts'
-import { TIMELINE_PATH } from '../../../lib/timeline/api.ts'
 import { runScan } from '../../../lib/util/scans.ts'
 import { methodNotAllowed, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'

@@ -1,7 +1,7 @@
 /** Takes the backup before an upgrade. The response only names the file, so the controllers may request it. */
 import { hostname } from 'node:os'
 import type { FastifyInstance } from 'fastify'
-import { UPGRADE_BACKUP_PATH } from '../../../lib/server-api/backup.ts'
+import { UPGRADE_BACKUP_PATH } from '../../../lib/domain/server-api/backup.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { UpgradeBackups } from '../../backups/before-upgrade.ts'
 import { badRequest } from '../../registry/errors.ts'

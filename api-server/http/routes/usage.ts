@@ -3,7 +3,7 @@
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
-import { USAGE_PATH } from '../../../lib/usage/api.ts'
+import { USAGE_PATH } from '../../../lib/domain/usage/api.ts'
 import { runScan } from '../../../lib/util/scans.ts'
 import { tooManyRequests } from '../../registry/errors.ts'
 import type { UsageHistory } from '../../usage/history.ts'

@@ -1,7 +1,7 @@
 /** `/flotilla.dev/user-context`: open to every user who may review their own permissions. */
 import type { FastifyInstance } from 'fastify'
-import { findBackupRefusal } from '../../../lib/restic/repository.ts'
-import { USER_CONTEXT_PATH, type UserContext } from '../../../lib/server-api/user-context.ts'
+import { findBackupRefusal } from '../../../lib/domain/restic/repository.ts'
+import { USER_CONTEXT_PATH, type UserContext } from '../../../lib/domain/server-api/user-context.ts'
 import { findRepositoryObject } from '../../backups/repository-objects.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'

@@ -2,10 +2,10 @@
 
 import type { TLSSocket } from 'node:tls'
 import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify'
+import { CLIENT_CONFIG_PATH, COMMAND_USER_AGENT } from '../../../lib/client/client-config.ts'
 import { splitUrl } from '../../../lib/http/query.ts'
 import { isPeerCertificateExpired } from '../../../lib/http/serve.ts'
 import { warningHeaders } from '../../../lib/http/warning-headers.ts'
-import { CLIENT_CONFIG_PATH, COMMAND_USER_AGENT } from '../../../lib/server-api/client-config.ts'
 import type { UserCertificates } from '../../pki/user-certificates.ts'
 import { noSuchPath, StatusError } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'

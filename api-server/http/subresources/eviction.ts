@@ -16,13 +16,13 @@ import {
   observeBudget,
   recordDisruptions,
   withBudgetStatus,
-} from '../../../lib/workloads/disruption.ts'
+} from '../../../lib/domain/workloads/disruption.ts'
 import {
   type Disruption,
   PREEMPTION_ANNOTATION,
   withDisruptionTarget,
-} from '../../../lib/workloads/disruption-target.ts'
-import { isActive } from '../../../lib/workloads/pod-state.ts'
+} from '../../../lib/domain/workloads/disruption-target.ts'
+import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { admitPayload } from '../../admission/unstored-requests.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import { badRequest, StatusError } from '../../registry/errors.ts'

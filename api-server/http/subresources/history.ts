@@ -2,9 +2,9 @@
 import * as z from 'zod'
 import { Namespace, Secret } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
+import { REVISIONS, UNDO, type UndoRequest } from '../../../lib/client/history.ts'
+import type { FindSecret } from '../../../lib/domain/history/compose-inputs.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
-import { REVISIONS, UNDO, type UndoRequest } from '../../../lib/history/api.ts'
-import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
 import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
 import { describeHistory } from '../../registry/history/describe.ts'
 import {

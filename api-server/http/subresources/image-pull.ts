@@ -2,12 +2,17 @@
 
 import { type Pod, Secret, ServiceAccount } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { IMAGE_PULL_PATH, LOGINS_HEADER, PULL_PARAMETER, PullRequest } from '../../../lib/agent-api/image-pulls.ts'
-import { LOAD_NAMESPACE } from '../../../lib/agent-api/images.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import {
+  IMAGE_PULL_PATH,
+  LOGINS_HEADER,
+  PULL_PARAMETER,
+  PullRequest,
+} from '../../../lib/domain/agent-api/image-pulls.ts'
+import { LOAD_NAMESPACE } from '../../../lib/domain/agent-api/images.ts'
+import { findRegistryLogins } from '../../../lib/domain/images/registry-logins.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
-import { findRegistryLogins } from '../../../lib/images/registry-logins.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { badRequest, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'

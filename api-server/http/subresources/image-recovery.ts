@@ -1,7 +1,7 @@
 /** `POST loadedimages/NAME/recovery`: a machine returns a record that the server lacks. */
 import * as z from 'zod'
 import { LoadedImage, type LoadedImageSpec } from '../../../crds/image/loaded-image.ts'
-import { IMAGE_RECOVERY } from '../../../crds/image/recovery.ts'
+import { IMAGE_RECOVERY } from '../../../lib/domain/images/recovery.ts'
 import { recoverImage } from '../../images/recovery.ts'
 import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
 import { decodeBody, mediaTypeOf } from '../body.ts'

@@ -1,7 +1,7 @@
 /** Decides what `loadedimages/NAME/archive` serves. The caller chooses the machine, but never the image's ID. */
 
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
-import { EXPORT_PARAMETERS } from '../../../lib/agent-api/images.ts'
+import { EXPORT_PARAMETERS } from '../../../lib/domain/agent-api/images.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { badRequest } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'

@@ -4,14 +4,14 @@ import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws'
 import { CLOSE, STATUS, STDERR, STDIN, STDOUT } from '../../../lib/client/exec.ts'
-import { tryParseObject } from '../../../lib/encoding/json.ts'
-import { LAYER_OFFER, LayerOffer, readLayerOffer } from '../../../lib/images/layer-offer.ts'
+import { LAYER_OFFER, LayerOffer, readLayerOffer } from '../../../lib/domain/images/layer-offer.ts'
 import {
   ImageOffer,
   ImageRestrictionError,
   LoadRequest,
   RESTRICTION_EXIT_CODE,
-} from '../../../lib/server-api/namespace-images.ts'
+} from '../../../lib/domain/server-api/namespace-images.ts'
+import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { answerLayerOffer } from '../../images/base-layers.ts'

@@ -3,18 +3,18 @@ import type { FastifyReply } from 'fastify'
 import { Machine } from '../../../crds/index.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { BACKEND_CHECKS, hasAgentFeature } from '../../../crds/machine/agent-features.ts'
-import { isIsolated } from '../../../crds/machine/network-isolation.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { INGRESS_READY } from '../../../lib/ingress/class.ts'
-import { isExcluded } from '../../../lib/ingress/machines.ts'
+import { INGRESS_READY } from '../../../lib/domain/ingress/class.ts'
+import { isExcluded } from '../../../lib/domain/ingress/machines.ts'
 import {
   type AgentRouteCheck,
   CHECK_SUBRESOURCE,
   type ProxyCheck,
   type RouteCheck,
-} from '../../../lib/ingress/route-check.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+} from '../../../lib/domain/ingress/route-check.ts'
+import { isIsolated } from '../../../lib/domain/machines/network-isolation.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { objectOf } from '../../registry/entry.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'

@@ -1,7 +1,7 @@
 /** Decides what `volumetransfers/NAME/data` serves. The receiver can read only what the transfer's status names. */
 import { isAwaitingMachine, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { SourceContent, type SourceRequest } from '../../../lib/agent-api/move-source.ts'
+import { SourceContent, type SourceRequest } from '../../../lib/domain/agent-api/move-source.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { badRequest, type StatusError, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'

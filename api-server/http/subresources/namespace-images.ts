@@ -1,10 +1,10 @@
 /** Lists and removes the images of a namespace. No response names an object outside it. */
 import { isNamespaceReference, toNamespaceReference } from '../../../crds/image/reference.ts'
 import { Machine, Namespace } from '../../../crds/index.ts'
+import { describeImages, findImages } from '../../../lib/domain/images/listing.ts'
+import { describeImageNeed, isUsedOutside } from '../../../lib/domain/images/usage.ts'
+import { IMAGES_SUBRESOURCE, type NamespaceImageList } from '../../../lib/domain/server-api/namespace-images.ts'
 import { isTrue } from '../../../lib/http/query.ts'
-import { describeImages, findImages } from '../../../lib/images/listing.ts'
-import { describeImageNeed, isUsedOutside } from '../../../lib/images/usage.ts'
-import { IMAGES_SUBRESOURCE, type NamespaceImageList } from '../../../lib/server-api/namespace-images.ts'
 import { badRequest, forbidden, methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import { listImageUsers } from '../../registry/image-users.ts'
 import { deleteLoadedImages, listLoadedImages } from '../../registry/loaded-images.ts'

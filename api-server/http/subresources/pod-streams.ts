@@ -3,7 +3,7 @@ import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { startsOnAttach } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../../crds/kubernetes/pod/status.ts'
-import { hasExecSettings, parseExecSettings } from '../../../lib/agent-api/exec-settings.ts'
+import { hasExecSettings, parseExecSettings } from '../../../lib/domain/agent-api/exec-settings.ts'
 import { isTrue } from '../../../lib/http/query.ts'
 import { badRequest, StatusError } from '../../registry/errors.ts'
 

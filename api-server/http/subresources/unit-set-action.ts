@@ -5,15 +5,15 @@
 import type { IncomingMessage } from 'node:http'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { maxUnavailableOf } from '../../../crds/unit/max-unavailable.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
+import { isParent, parentUid } from '../../../crds/unit/unit-set.ts'
+import { maxUnavailableOf } from '../../../lib/domain/workloads/max-unavailable.ts'
 import {
   findUnfinishedRestart,
   isRestartAdvancing,
   type Restart,
   type SetAction,
-} from '../../../crds/unit/unit-restart.ts'
-import { isParent, parentUid } from '../../../crds/unit/unit-set.ts'
+} from '../../../lib/domain/workloads/unit-restart-request.ts'
 import { admitConnect } from '../../admission/unstored-requests.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { conflict, methodNotAllowed } from '../../registry/errors.ts'

@@ -7,7 +7,7 @@ import {
   FILES_SUBRESOURCE,
   filesQuery,
   VOLUME_FILES_PATH,
-} from '../../../lib/agent-api/volume-files.ts'
+} from '../../../lib/domain/agent-api/volume-files.ts'
 import {
   type BoundClaim,
   ExportSettings,
@@ -15,7 +15,7 @@ import {
   MAX_EXPORT_PAUSE_SECONDS,
   VOLUME_EXPORT_PATH,
   VOLUME_IMPORT_PATH,
-} from '../../../lib/agent-api/volume-streams.ts'
+} from '../../../lib/domain/agent-api/volume-streams.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { badRequest, StatusError } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'

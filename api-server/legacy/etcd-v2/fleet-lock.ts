@@ -7,6 +7,7 @@ import * as z from 'zod'
 import { machineOf } from '../../../crds/access/identity.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import {
   acquireRebootLock,
   explainLocksSuspended,
@@ -15,8 +16,7 @@ import {
   type RebootLocks,
   rebootLocksOf,
   releaseRebootLock,
-} from '../../../crds/update-policy/reboot-locks.ts'
-import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+} from '../../../lib/domain/update/reboot-locks.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { AuditedWrite } from '../../audit/legacy-writes.ts'
 import { objectOf } from '../../registry/entry.ts'

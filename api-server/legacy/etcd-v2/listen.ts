@@ -8,6 +8,7 @@ import { createServer as createTlsServer, type ServerOptions, type Server as Tls
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
 import { ETCD_V2_USER, type Identity, machineOf } from '../../../crds/access/identity.ts'
+import { FORWARDED_API_HEADER, ROOT_CLIENT_HEADER } from '../../../lib/domain/server-api/legacy-forwarding.ts'
 import { bracketed } from '../../../lib/http/host.ts'
 import {
   LENIENT_PARSER_OPTIONS,
@@ -22,7 +23,6 @@ import {
   isPeerCertificateExpired,
   withBrowserGuard,
 } from '../../../lib/http/serve.ts'
-import { FORWARDED_API_HEADER, ROOT_CLIENT_HEADER } from '../../../lib/server-api/legacy-forwarding.ts'
 import { type Authorizer, isAdministrator } from '../../auth/rbac/authorizer.ts'
 import { ALLOW_ALL, type ClientPolicy, DENIAL_MESSAGE } from '../client-policy.ts'
 import type { EtcdV2Api } from './api.ts'

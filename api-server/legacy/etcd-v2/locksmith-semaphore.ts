@@ -4,8 +4,8 @@
  * policy, the semaphore is an ordinary key. In both cases a machine may only acquire and release its own lock. Pure.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { maxRebootLocks, rebootLocksOf } from '../../../crds/update-policy/reboot-locks.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { maxRebootLocks, rebootLocksOf } from '../../../lib/domain/update/reboot-locks.ts'
 import type { Draft } from './operations.ts'
 import { isBelow } from './tree.ts'
 

@@ -3,6 +3,10 @@
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { EndpointSlice } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { Upgrade } from '../../../crds/upgrade/upgrade.ts'
+import { addressesOf } from '../../../lib/client/known-servers.ts'
+import { createDisruptionLimiter, findUnavailable, serversOf } from '../../../lib/domain/update/reboot-limiter.ts'
 import {
   explainLocksSuspended,
   holderOf,
@@ -10,12 +14,8 @@ import {
   rebootLocksOf,
   strategyOf,
   UPGRADE_IN_PROGRESS,
-} from '../../../crds/update-policy/reboot-locks.ts'
-import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
-import { Upgrade } from '../../../crds/upgrade/upgrade.ts'
-import { addressesOf } from '../../../lib/client/known-servers.ts'
-import { createDisruptionLimiter, findUnavailable, serversOf } from '../../../lib/update/reboot-limiter.ts'
-import { assignMachines } from '../../../lib/update/reboot-membership.ts'
+} from '../../../lib/domain/update/reboot-locks.ts'
+import { assignMachines } from '../../../lib/domain/update/reboot-membership.ts'
 import { objectOf } from '../../registry/entry.ts'
 import type { Registry } from '../../registry/registry.ts'
 

@@ -5,7 +5,7 @@
 import type { Machine, Unit } from '../../../crds/index.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 import { isBoundByOwner, isGlobal, isParent } from '../../../crds/unit/unit-set.ts'
-import { contentHash } from '../../../lib/workloads/unit-hash.ts'
+import { contentHash } from '../../../lib/domain/workloads/unit-hash.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import { optionsOf, textOf, type UnitOption } from './unit-options.ts'
 

@@ -5,12 +5,12 @@ import {
   type LoadedImage,
   type LoadedImageStatus,
 } from '../../../crds/image/loaded-image.ts'
-import { isRecovered } from '../../../crds/image/recovery.ts'
 import { isComposeBuild } from '../../../crds/image/reference.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { canReceiveCopy, holdsImage, isKeptAfterRestore, isLastingHolder } from '../../../lib/images/holders.ts'
-import { type ImageUser, nameUsers } from '../../../lib/images/usage.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { canReceiveCopy, holdsImage, isKeptAfterRestore, isLastingHolder } from '../../../lib/domain/images/holders.ts'
+import { isRecovered } from '../../../lib/domain/images/recovery.ts'
+import { type ImageUser, nameUsers } from '../../../lib/domain/images/usage.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { supersedes } from '../../images/limits.ts'
 
 type Image = Readonly<LoadedImage>

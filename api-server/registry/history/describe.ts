@@ -2,18 +2,18 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
-import { toJson } from '../../../lib/encoding/json.ts'
-import { type DiffLine, diffLines } from '../../../lib/encoding/line-diff.ts'
-import type { FieldChange, History, Revision } from '../../../lib/history/api.ts'
-import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
-import { editableContent } from '../../../lib/history/content.ts'
+import type { FieldChange, History, Revision } from '../../../lib/client/history.ts'
+import type { FindSecret } from '../../../lib/domain/history/compose-inputs.ts'
+import { editableContent } from '../../../lib/domain/history/content.ts'
 import {
   diffFields,
   type FieldDifference,
   summarizeDifferences,
   withoutComposeCommands,
-} from '../../../lib/history/field-differences.ts'
-import { describeWorkloadChange, diffSpecs } from '../../../lib/history/workload-changes.ts'
+} from '../../../lib/domain/history/field-differences.ts'
+import { describeWorkloadChange, diffSpecs } from '../../../lib/domain/history/workload-changes.ts'
+import { toJson } from '../../../lib/encoding/json.ts'
+import { type DiffLine, diffLines } from '../../../lib/encoding/line-diff.ts'
 import { objectOf } from '../entry.ts'
 import type { Stamp } from './records.ts'
 import { defaultTarget, type Timeline } from './timeline.ts'

@@ -1,6 +1,6 @@
 /** Brings back the keys, the limits and the access rules that were deleted with a namespace. */
 import type { Kind } from '../../../crds/kind/kind.ts'
-import type { UndoRequest } from '../../../lib/history/api.ts'
+import type { UndoRequest } from '../../../lib/client/history.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { storeKey } from '../entry.ts'
 import { StatusError } from '../errors.ts'

@@ -6,7 +6,7 @@
 import { Namespace, PersistentVolumeClaim } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
-import { hasSameContent } from '../../../lib/history/content.ts'
+import { hasSameContent } from '../../../lib/domain/history/content.ts'
 import {
   InvalidTransactionError,
   MAX_OPERATIONS,

@@ -8,7 +8,7 @@
  * Logs are under the feed's prefix, so each server sees a log and its object change together. `history` is not a valid
  * API group, so releases without history ignore these keys.
  */
-import type { Authorship, Revision } from '../../../lib/history/api.ts'
+import type { Authorship, Revision } from '../../../lib/client/history.ts'
 import type { KeyValue } from '../../store/store.ts'
 import { objectsPrefix } from '../entry.ts'
 

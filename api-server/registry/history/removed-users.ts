@@ -4,7 +4,7 @@
  */
 import { RoleBinding } from '../../../crds/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { BindingObject, Subject } from '../../../lib/rbac/policy.ts'
+import type { BindingObject, Subject } from '../../../lib/domain/rbac/policy.ts'
 import { commitTransaction } from '../commit.ts'
 import { kindPrefix } from '../entry.ts'
 import { StatusError } from '../errors.ts'

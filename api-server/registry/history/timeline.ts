@@ -1,6 +1,6 @@
 /** Reads the revisions of one object: those in its log, and the current one. */
 import { qualifiedResource } from '../../../crds/kind/kind.ts'
-import type { History } from '../../../lib/history/api.ts'
+import type { History } from '../../../lib/client/history.ts'
 import { isDeleting } from '../deletion.ts'
 import { type Entry, type ObjectLocation, objectOf, storeKey } from '../entry.ts'
 import { StatusError } from '../errors.ts'

@@ -1,12 +1,12 @@
 /** Decides which objects have a history. */
 
-import { isCredentialSecret } from '../../../crds/access/credential-secret.ts'
 import { NetworkPolicy, PersistentVolumeClaim, Role, RoleBinding, Secret, ServiceAccount } from '../../../crds/index.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
 import { LimitRange, ResourceQuota } from '../../../crds/kubernetes/quota.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
+import { isCredentialSecret } from '../../../lib/domain/access/credential-secret.ts'
 
 const UNTRACKED_RESOURCES: ReadonlySet<string> = new Set([
   'certificatesigningrequests.certificates.k8s.io',

@@ -1,13 +1,18 @@
 /** Restores a revision with an ordinary create or update, so that authorization, admission and validation apply. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../crds/kind/record.ts'
+import type { UndoRequest, UndoResult } from '../../../lib/client/history.ts'
+import { deletesClaims } from '../../../lib/domain/history/claim-retention.ts'
+import type { FindSecret } from '../../../lib/domain/history/compose-inputs.ts'
+import { specOf, typeKeyOf } from '../../../lib/domain/history/content.ts'
+import {
+  hasSameContent,
+  restoredObject,
+  restoreNotes,
+  withSystemAnnotations,
+} from '../../../lib/domain/history/restore.ts'
+import { revertFields } from '../../../lib/domain/history/revert-fields.ts'
 import { cloneJson } from '../../../lib/encoding/clone-json.ts'
-import type { UndoRequest, UndoResult } from '../../../lib/history/api.ts'
-import { deletesClaims } from '../../../lib/history/claim-retention.ts'
-import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
-import { specOf, typeKeyOf } from '../../../lib/history/content.ts'
-import { hasSameContent, restoredObject, restoreNotes, withSystemAnnotations } from '../../../lib/history/restore.ts'
-import { revertFields } from '../../../lib/history/revert-fields.ts'
 import { type Entry, managedFieldsOf, type ObjectLocation, objectOf } from '../entry.ts'
 import { conflict, StatusError } from '../errors.ts'
 import { type Ownership, sortEntries, storedEntries } from '../managed-fields/ownership.ts'

@@ -4,7 +4,7 @@
  * old keys. All state is in the store, so any server can resume an interrupted rotation.
  */
 import type { Logger } from 'pino'
-import type { SecretsReport } from '../../../lib/server-api/secret-keys.ts'
+import type { SecretsReport } from '../../../lib/domain/server-api/secret-keys.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import type { KeyValue, Operation, Range, Store } from '../store.ts'

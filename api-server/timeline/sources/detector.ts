@@ -2,8 +2,8 @@
 import { CronJob, DaemonSet, Deployment, Job, ReplicaSet, StatefulSet, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind, RelatedObjects } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
-import type { ObjectRef } from '../../../lib/diagnosis/report.ts'
-import type { TimelineEntry } from '../../../lib/timeline/api.ts'
+import type { ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
+import type { TimelineEntry } from '../../../lib/domain/timeline/api.ts'
 import type { Entry } from '../../registry/entry.ts'
 import type { NewEntry } from '../source.ts'
 

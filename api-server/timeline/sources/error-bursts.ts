@@ -1,9 +1,9 @@
 /** Finds bursts of 5xx responses in the usage history of the Ingresses. */
-import type { ObjectRef } from '../../../lib/diagnosis/report.ts'
+import type { ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
+import type { Pause } from '../../../lib/domain/timeline/api.ts'
+import type { SubjectUsage } from '../../../lib/domain/usage/api.ts'
+import { HOUR_MS, MINUTE_MS } from '../../../lib/domain/usage/points.ts'
 import { formatTime } from '../../../lib/time/format.ts'
-import type { Pause } from '../../../lib/timeline/api.ts'
-import type { SubjectUsage } from '../../../lib/usage/api.ts'
-import { HOUR_MS, MINUTE_MS } from '../../../lib/usage/points.ts'
 import type { UsageHistory } from '../../usage/history.ts'
 import type { NewEntry } from '../source.ts'
 

@@ -2,7 +2,7 @@
  * Merges repeated failures into one entry. Every server detects the same entries, but only the recording one stores
  * them. The others keep theirs for a while, so that nothing is lost while they take over.
  */
-import { formatRef } from '../../../lib/diagnosis/report.ts'
+import { formatRef } from '../../../lib/domain/diagnosis/report.ts'
 import { MAX_MACHINE_ENTRIES } from '../plan.ts'
 import type { NewEntry, TimelineSink } from '../source.ts'
 import { ARRIVED, describeEviction, EVICTED } from './failovers.ts'

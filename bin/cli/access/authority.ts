@@ -1,5 +1,12 @@
 /** `flotilla ca`: online CA rotation. */
 import { setTimeout as delay } from 'node:timers/promises'
+import { humanDuration } from '../../../crds/kind/age.ts'
+import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
+import { Secret } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { ignoreApiError, isApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
+import { retryOnConflict } from '../../../lib/client/conflicts.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import {
   buildCaRotationSecret,
   CA_ROTATION_NAMESPACE,
@@ -12,14 +19,7 @@ import {
   NEW_CA_ROTATION,
   readCaRotation,
   usesNewCa,
-} from '../../../crds/access/ca-rotation.ts'
-import { humanDuration } from '../../../crds/kind/age.ts'
-import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import { Secret } from '../../../crds/kubernetes/index.ts'
-import { Machine } from '../../../crds/machine/machine.ts'
-import { ignoreApiError, isApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
-import { retryOnConflict } from '../../../lib/client/conflicts.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+} from '../../../lib/domain/access/ca-rotation.ts'
 import { noteIfInterrupted } from '../client/continuation.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'

@@ -1,13 +1,14 @@
 /** `flotilla token create --bootstrap`: prints a bootstrap URL without contacting anything. */
-import { newToken } from '../../../crds/access/bootstrap-token.ts'
+
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
+import { newToken } from '../../../lib/domain/access/bootstrap-token.ts'
 import {
   formatBootstrapUrl,
   type Location,
   parseDiscoveryUrl,
   parsePeers,
   parseSize,
-} from '../../../lib/join/bootstrap-url.ts'
+} from '../../../lib/domain/join/bootstrap-url.ts'
 import type { CommandContext } from '../client/session.ts'
 
 export interface CreateFlags {

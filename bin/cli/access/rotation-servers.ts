@@ -1,8 +1,9 @@
 /** The servers that a CA rotation waits for. */
-import { type CaRotation, hasReachedStage } from '../../../crds/access/ca-rotation.ts'
+
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { readMembers } from '../../../lib/server-api/member-requests.ts'
-import { isVoter } from '../../../lib/server-api/membership.ts'
+import { type CaRotation, hasReachedStage } from '../../../lib/domain/access/ca-rotation.ts'
+import { readMembers } from '../../../lib/domain/server-api/member-requests.ts'
+import { isVoter } from '../../../lib/domain/server-api/membership.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 

@@ -2,6 +2,11 @@
 
 import { X509Certificate } from 'node:crypto'
 import { networkInterfaces } from 'node:os'
+import { humanDuration } from '../../../crds/kind/age.ts'
+import { parseDurationMs } from '../../../crds/kind/duration.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { formatServerUrl } from '../../../lib/client/server-addresses.ts'
 import {
   hasExpired,
   MACHINE_BOOTSTRAPPERS_GROUP,
@@ -13,15 +18,10 @@ import {
   TOKEN_TYPE,
   tokenSecret,
   tokenSecretName,
-} from '../../../crds/access/bootstrap-token.ts'
-import { humanDuration } from '../../../crds/kind/age.ts'
-import { parseDurationMs } from '../../../crds/kind/duration.ts'
-import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import { formatServerUrl } from '../../../lib/client/server-addresses.ts'
-import { formatJoinCommand, formatJoinUrl } from '../../../lib/join/credentials.ts'
+} from '../../../lib/domain/access/bootstrap-token.ts'
+import { formatJoinCommand, formatJoinUrl } from '../../../lib/domain/join/credentials.ts'
+import { CONTROL_PLANE_PATH } from '../../../lib/domain/server-api/control-plane.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
-import { CONTROL_PLANE_PATH } from '../../../lib/server-api/control-plane.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'

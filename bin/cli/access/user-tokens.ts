@@ -1,5 +1,11 @@
 /** Lists, issues and revokes the tokens of users. */
-import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
+
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { waitFor } from '../../../lib/async/wait-for.ts'
+import { ignoreApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
+import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { withServerContexts } from '../../../lib/client/server-contexts.ts'
+import { TOKEN_NAMESPACE } from '../../../lib/domain/access/bootstrap-token.ts'
 import {
   CA_EXPIRY_ANNOTATION,
   newUserToken,
@@ -7,12 +13,7 @@ import {
   USER_TOKEN_TYPE,
   userOf,
   userTokenSecret,
-} from '../../../crds/access/user-token.ts'
-import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { waitFor } from '../../../lib/async/wait-for.ts'
-import { ignoreApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
-import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
-import { withServerContexts } from '../../../lib/client/server-contexts.ts'
+} from '../../../lib/domain/access/user-token.ts'
 import { bundleExpiryMs } from '../../../lib/pki/expiry.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import { hasFeature } from '../client/fleet-info.ts'

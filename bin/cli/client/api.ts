@@ -9,15 +9,15 @@ import {
   isAuthenticationFailure,
   isConnectFailure,
 } from '../../../lib/client/api-error.ts'
+import type { ClientConfig } from '../../../lib/client/client-config.ts'
 import { Failover, type FailoverCall, type FailoverOptions, FleetMismatchError } from '../../../lib/client/failover.ts'
 import { hasUnauthorizedCause } from '../../../lib/client/message-compat.ts'
 import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import type { ServerAddress } from '../../../lib/client/server-list.ts'
 import type { RequestOptions, Requests, Transport } from '../../../lib/client/transport.ts'
 import { openSocket, type Sockets } from '../../../lib/client/websocket.ts'
-import { DIAGNOSIS_PATH } from '../../../lib/diagnosis/report.ts'
+import { DIAGNOSIS_PATH } from '../../../lib/domain/diagnosis/report.ts'
 import { isInstalled } from '../../../lib/os/installation.ts'
-import type { ClientConfig } from '../../../lib/server-api/client-config.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { CommandFailure } from '../terminal/failure.ts'

@@ -1,6 +1,6 @@
 /** Tells the user that Ctrl-C has stopped only the command, and not the operation that it was following. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { formatOperation, type OperationCommands } from '../../../lib/diagnosis/report.ts'
+import { formatOperation, type OperationCommands } from '../../../lib/domain/diagnosis/report.ts'
 import type { Session } from './session.ts'
 
 export interface Continuation extends OperationCommands {

@@ -1,7 +1,7 @@
 /** The CLI's client of the diagnosis API. */
 import { age } from '../../../crds/kind/age.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { type Evidence, gatherEvidence, type RecentChange } from '../../../lib/diagnosis/evidence.ts'
+import { type Evidence, gatherEvidence, type RecentChange } from '../../../lib/domain/diagnosis/evidence.ts'
 import {
   type Assessment,
   type Cause,
@@ -12,7 +12,7 @@ import {
   type ObjectQuery,
   type ObjectRef,
   type ObjectReport,
-} from '../../../lib/diagnosis/report.ts'
+} from '../../../lib/domain/diagnosis/report.ts'
 import { readTruncatedText } from '../../../lib/http/response-body.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'

@@ -1,15 +1,15 @@
 /** Reads the server's features and the public facts about the fleet, once per session. */
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { CLIENT_CONFIG_PATH } from '../../../lib/client/client-config.ts'
 import { INGRESS_CLASSES, MACHINES, type ResourceType } from '../../../lib/client/resources.ts'
-import type { IngressClass } from '../../../lib/ingress/class.ts'
-import { CLIENT_CONFIG_PATH } from '../../../lib/server-api/client-config.ts'
+import type { IngressClass } from '../../../lib/domain/ingress/class.ts'
 import {
   FLEET_INFO_PATH,
   type FleetInfo,
   type MachineInfo,
   type ServerFeature,
-} from '../../../lib/server-api/fleet-info.ts'
+} from '../../../lib/domain/server-api/fleet-info.ts'
 import type { Api } from './api.ts'
 import { listObjects } from './objects.ts'
 import type { Session } from './session.ts'
@@ -22,7 +22,7 @@ const VERSION_0_4_0: PublishedInfo = { features: [] }
 const cache = new WeakMap<Api, PublishedInfo>()
 
 /** Loads schemas, which only an older server makes necessary. */
-const loadPublicFacts = () => import('../../../lib/server-api/public-facts.ts')
+const loadPublicFacts = () => import('../../../lib/domain/server-api/public-facts.ts')
 
 export async function readFleetInfo({ api, signal }: Reader): Promise<PublishedInfo> {
   const cached = cache.get(api)

@@ -1,152 +1,191 @@
-/** Reads objects and tables from the API and renders them as YAML, JSON or names. */
-
-import type { ApiObject } from '../../../crds/kind/kind.ts'
+/**
+ * The typed client of commands. A `ResourceType` carries the type of its objects, so no schema is loaded at startup.
+ * Calls reject with `ApiError`, `UnreachableError` or the signal's reason.
+ */
+import type { ApiObject, Metadata } from '../../../crds/kind/kind.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
-import { collectionPath, objectPath, qualifiedName, type ResourceType } from '../../../lib/client/resources.ts'
-import { toJson } from '../../../lib/encoding/json.ts'
-import { toYaml } from '../../../lib/encoding/yaml.ts'
-import type { Row, Table } from '../terminal/table.ts'
-import type { Api } from './api.ts'
+import {
+  apiVersionOf,
+  collectionPath,
+  type ObjectOfType,
+  objectPath,
+  type ResourceType,
+} from '../../../lib/client/resources.ts'
+import type { RequestOptions, Requests } from '../../../lib/client/transport.ts'
 
-export interface Selection {
+export type CallOptions = Pick<RequestOptions, 'query' | 'headers' | 'accept' | 'timeoutMs' | 'signal' | 'onWarning'>
+
+export interface ObjectOptions extends CallOptions {
+  readonly namespace?: string | undefined
+}
+
+/** Without a namespace, it selects from all namespaces. */
+export interface Selection extends ObjectOptions {
   readonly labelSelector?: string | undefined
   readonly fieldSelector?: string | undefined
-  /** Undefined selects all namespaces. */
-  readonly namespace?: string | undefined
-  readonly signal?: AbortSignal
 }
-export interface VersionedTable extends Table {
+
+export interface WriteOptions extends ObjectOptions {
+  /** Applies validation and admission, and stores nothing. */
+  readonly isDryRun?: boolean | undefined
+}
+
+export interface PatchOptions extends WriteOptions {
+  readonly body: unknown
+  /** Defaults to a merge patch. */
+  readonly type?: keyof typeof PATCH_TYPES
+  readonly subresource?: 'status'
+}
+
+export interface DeleteOptions extends WriteOptions {
+  /** A mismatch is a 409. */
+  readonly preconditions?: { readonly uid?: string | undefined; readonly resourceVersion?: string | undefined }
+  readonly gracePeriodSeconds?: number | undefined
+  readonly propagationPolicy?: 'Background' | 'Foreground' | 'Orphan' | undefined
+}
+
+export interface ObjectList<T> {
+  readonly items: readonly T[]
   readonly resourceVersion: string
 }
 
-export const TABLE_ACCEPT = 'application/json;as=Table;v=v1;g=meta.k8s.io,application/json'
-
-interface ListResponse {
+export interface ListResponse<T = ApiObject> {
   readonly kind?: string
   readonly metadata?: { readonly resourceVersion?: string }
-  readonly items?: readonly ApiObject[]
+  readonly items?: readonly T[]
 }
 
-export async function readObject(
-  api: Api,
-  type: ResourceType,
-  name: string,
-  { namespace, signal }: Selection = {},
-): Promise<ApiObject> {
-  const { value } = await api.request('GET', objectPath(type, name, namespace), { ...(signal && { signal }) })
-  return value as ApiObject
+type DeepPartial<T> = T extends object ? { readonly [Key in keyof T]?: DeepPartial<T[Key]> | undefined } : T
+
+/** An object to create. The server supplies the defaults, and reports what else is missing. */
+export type Draft<T> = DeepPartial<T> & { readonly metadata: DeepPartial<Metadata> }
+
+/** An endpoint other than an object or a collection. `Body` is the request's, and `Result` the response's. */
+export interface Route<Result, Body = undefined> {
+  readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
+  readonly path: string
+  /** Never set: it only carries the types. */
+  readonly types?: { readonly body: Body; readonly result: Result }
 }
 
-export async function readObjectIfExists(...call: Parameters<typeof readObject>): Promise<ApiObject | undefined> {
-  return await readObject(...call).catch(ignoreApiError(404))
-}
-
-export async function listObjects(
-  api: Api,
-  type: ResourceType,
-  selection: Selection = {},
-): Promise<{ readonly items: readonly ApiObject[]; readonly resourceVersion: string }> {
-  const { value } = await api.request('GET', collectionPath(type, selection.namespace), listCall(selection))
-  const { items = [], metadata } = value as ListResponse
-  // List items of built-in Kubernetes kinds omit apiVersion and kind.
-  const apiVersion = type.group === '' ? type.version : `${type.group}/${type.version}`
-  return {
-    items: items.map((item) => ({ ...item, apiVersion, kind: type.kind })),
-    resourceVersion: metadata?.resourceVersion ?? '',
-  }
-}
-
-export async function listTable(api: Api, type: ResourceType, selection: Selection = {}): Promise<VersionedTable> {
-  const path = collectionPath(type, selection.namespace)
-  const { value } = await api.request('GET', path, { ...listCall(selection), accept: TABLE_ACCEPT })
-  return tableOf(value)
-}
-
-export async function readTable(
-  api: Api,
-  type: ResourceType,
-  name: string,
-  { namespace, signal }: Selection = {},
-): Promise<VersionedTable> {
-  const path = objectPath(type, name, namespace)
-  const { value } = await api.request('GET', path, { accept: TABLE_ACCEPT, ...(signal && { signal }) })
-  return tableOf(value)
-}
-
-function listCall({ labelSelector, fieldSelector, signal }: Selection) {
-  return { query: { labelSelector, fieldSelector }, ...(signal && { signal }) }
-}
-
-/** A server without Table support returns plain objects. */
-export function tableOf(value: unknown): VersionedTable {
-  const answer = value as ListResponse & Partial<Table> & { readonly metadata?: ApiObject['metadata'] }
-  const resourceVersion = answer.metadata?.resourceVersion ?? ''
-  if (answer.kind === 'Table')
-    return { columnDefinitions: answer.columnDefinitions ?? [], rows: answer.rows ?? [], resourceVersion }
-  const objects = answer.items ?? [value as ApiObject]
-  return { columnDefinitions: PLAIN_COLUMNS, rows: objects.map(plainRow), resourceVersion }
-}
-
-const PLAIN_COLUMNS = [{ name: 'Name' }, { name: 'Created At' }]
-
-function plainRow(object: ApiObject): Row {
-  return {
-    cells: [object.metadata.name, object.metadata.creationTimestamp],
-    object: { metadata: { ...object.metadata } },
-  }
-}
-
-export type ObjectFormat = 'yaml' | 'json' | 'name'
-
-export function isObjectFormat(format: string | undefined): format is ObjectFormat {
-  return format === 'yaml' || format === 'json' || format === 'name'
-}
-
-function withoutManagedFields(object: ApiObject): ApiObject {
-  const { managedFields: _, ...metadata } = object.metadata
-  return { ...object, metadata }
-}
-
-/** Wraps multiple objects in a `List`, as kubectl does. */
-export function renderObjects(objects: readonly ApiObject[], format: 'yaml' | 'json', isList: boolean): string {
-  const [first] = objects
-  if (!isList && first) return renderObject(first, format)
-  const items = objects.map(withoutManagedFields)
-  return render({ apiVersion: 'v1', items, kind: 'List', metadata: { resourceVersion: '' } }, format)
-}
-
-export function renderObject(object: ApiObject, format: 'yaml' | 'json'): string {
-  return render(withoutManagedFields(object), format)
-}
-
-function render(value: unknown, format: 'yaml' | 'json'): string {
-  return format === 'json' ? `${toJson(value, 4)}\n` : toYaml(value)
-}
-
-export function renderName(type: ResourceType, object: ApiObject): string {
-  return `${qualifiedName(type, object.metadata.name)}\n`
-}
-
+const PATCH_TYPES = {
+  merge: 'application/merge-patch+json',
+  strategic: 'application/strategic-merge-patch+json',
+  json: 'application/json-patch+json',
+} as const
 const MAX_PATCH_ATTEMPTS = 5
+
+export async function callRoute<Result, Body>(
+  api: Requests,
+  { method, path }: Route<Result, Body>,
+  options: CallOptions & { readonly body?: NoInfer<Body> } = {},
+): Promise<Result> {
+  return await send(api, method, path, options)
+}
+
+export async function readObject<R extends ResourceType>(
+  api: Requests,
+  type: R,
+  name: string,
+  options: ObjectOptions = {},
+): Promise<ObjectOfType<R>> {
+  return await send(api, 'GET', objectPath(type, name, options.namespace), options)
+}
+
+export async function readObjectIfExists<R extends ResourceType>(
+  api: Requests,
+  type: R,
+  name: string,
+  options: ObjectOptions = {},
+): Promise<ObjectOfType<R> | undefined> {
+  return await readObject(api, type, name, options).catch(ignoreApiError(404))
+}
+
+export async function listObjects<R extends ResourceType>(
+  api: Requests,
+  type: R,
+  { labelSelector, fieldSelector, ...options }: Selection = {},
+): Promise<ObjectList<ObjectOfType<R>>> {
+  const query = { ...options.query, labelSelector, fieldSelector }
+  const path = collectionPath(type, options.namespace)
+  const { items = [], metadata } = await send<ListResponse<ObjectOfType<R>>>(api, 'GET', path, { ...options, query })
+  // List items of built-in Kubernetes kinds omit apiVersion and kind.
+  const identity = { apiVersion: apiVersionOf(type), kind: type.kind }
+  return { items: items.map((item) => ({ ...item, ...identity })), resourceVersion: metadata?.resourceVersion ?? '' }
+}
+
+/** The namespace defaults to that of the draft. */
+export async function createObject<R extends ResourceType>(
+  api: Requests,
+  type: R,
+  draft: Draft<ObjectOfType<R>>,
+  options: WriteOptions = {},
+): Promise<ObjectOfType<R>> {
+  const path = collectionPath(type, options.namespace ?? draft.metadata.namespace)
+  const body = { apiVersion: apiVersionOf(type), kind: type.kind, ...draft }
+  return await send(api, 'POST', path, { ...withDryRun(options), body })
+}
+
+/** Replaces the object. Fails with 409 if its resource version is stale. */
+export async function updateObject<R extends ResourceType>(
+  api: Requests,
+  type: R,
+  object: ObjectOfType<R>,
+  options: WriteOptions = {},
+): Promise<ObjectOfType<R>> {
+  const path = objectPath(type, object.metadata.name, options.namespace ?? object.metadata.namespace)
+  return await send(api, 'PUT', path, { ...withDryRun(options), body: object })
+}
+
+export async function patchObject<R extends ResourceType>(
+  api: Requests,
+  type: R,
+  name: string,
+  { body, type: patchType = 'merge', subresource, ...options }: PatchOptions,
+): Promise<ObjectOfType<R>> {
+  const path = objectPath(type, name, options.namespace) + (subresource ? `/${subresource}` : '')
+  return await send(api, 'PATCH', path, { ...withDryRun(options), body, contentType: PATCH_TYPES[patchType] })
+}
 
 /**
  * Reads an object and applies the merge patch that `plan` returns for it, if any. Starts over after a conflict, because
  * lists are replaced whole and other clients also write them. Returns the last plan and the resulting object.
  */
-export async function patchWithRetry<Plan extends { readonly patch?: object | undefined }>(
-  { api, signal }: { readonly api: Api; readonly signal: AbortSignal },
-  type: ResourceType,
+export async function patchWithRetry<R extends ResourceType, Plan extends { readonly patch?: object | undefined }>(
+  { api, signal }: { readonly api: Requests; readonly signal: AbortSignal },
+  type: R,
   name: string,
-  plan: (object: ApiObject) => Plan,
-): Promise<Plan & { readonly stored: ApiObject }> {
+  plan: (object: ObjectOfType<R>) => Plan,
+): Promise<Plan & { readonly stored: ObjectOfType<R> }> {
   return await retryOnConflict(MAX_PATCH_ATTEMPTS, async () => {
     const object = await readObject(api, type, name, { signal })
     const planned = plan(object)
     if (planned.patch === undefined) return { ...planned, stored: object }
     const body = withResourceVersion(planned.patch, object.metadata.resourceVersion)
-    const contentType = 'application/merge-patch+json'
-    const { value } = await api.request('PATCH', objectPath(type, name), { body, contentType, signal })
-    return { ...planned, stored: value as ApiObject }
+    return { ...planned, stored: await patchObject(api, type, name, { body, signal }) }
   })
+}
+
+/** Resolves with the object if finalizers or a grace period delay its removal, and otherwise with it or a Status. */
+export async function deleteObject(
+  api: Requests,
+  type: ResourceType,
+  name: string,
+  { preconditions, gracePeriodSeconds, propagationPolicy, isDryRun, ...options }: DeleteOptions = {},
+): Promise<ApiObject> {
+  // All options are in the body, because kube-apiserver ignores the query of a request that has one.
+  const dryRun = isDryRun ? ['All'] : undefined
+  const body = { apiVersion: 'v1', kind: 'DeleteOptions', preconditions, gracePeriodSeconds, propagationPolicy, dryRun }
+  return await send(api, 'DELETE', objectPath(type, name, options.namespace), { ...options, body })
+}
+
+function withDryRun(options: WriteOptions): CallOptions {
+  return options.isDryRun ? { ...options, query: { ...options.query, dryRun: 'All' } } : options
+}
+
+/** The server validates what it returns, so this is the only place that asserts the type of a response. */
+async function send<T>(api: Requests, ...call: Parameters<Requests['request']>): Promise<T> {
+  const { value } = await api.request(...call)
+  return value as T
 }

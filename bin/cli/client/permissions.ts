@@ -2,8 +2,8 @@
 import { limiter } from '../../../lib/async/limiter.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ResourceType } from '../../../lib/client/resources.ts'
-import { findSmallestRole } from '../../../lib/rbac/built-in-roles.ts'
-import type { PolicyRule } from '../../../lib/rbac/policy.ts'
+import { findSmallestRole } from '../../../lib/domain/rbac/built-in-roles.ts'
+import type { PolicyRule } from '../../../lib/domain/rbac/policy.ts'
 import type { Session } from './session.ts'
 
 export interface ResourcePermission {

@@ -1,10 +1,10 @@
 /** Renews the certificates of a kubeconfig, both in its files and in memory. */
 import type { X509Certificate } from 'node:crypto'
 import type { KubeConfig } from '@kubernetes/client-node'
+import { RENEWAL_PATH, type RenewedCertificate } from '../../../lib/client/client-config.ts'
 import type { KubeconfigFile } from '../../../lib/client/kubeconfig-file.ts'
 import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import { parseCertificates } from '../../../lib/pki/certificates.ts'
-import { RENEWAL_PATH, type RenewedCertificate } from '../../../lib/server-api/client-config.ts'
 import { isFleetCa, readCaBundle } from './kubeconfig.ts'
 import { editFile, isEditable, readKubeconfigFile } from './kubeconfig-files.ts'
 

@@ -16,7 +16,7 @@ export interface Change {
   readonly object: Readonly<Record<string, unknown>>
 }
 
-export interface FollowOptions extends Omit<Selection, 'signal'> {
+export interface ChangeOptions extends Omit<Selection, 'signal'> {
   readonly accept: string
   readonly resourceVersion: string
   readonly signal: AbortSignal
@@ -30,7 +30,7 @@ export interface FollowOptions extends Omit<Selection, 'signal'> {
 const SILENCE_MS = 90_000
 
 /** Runs until the signal aborts. Rejects with `ApiError` on a permanent error. */
-export async function* followChanges(api: Api, type: ResourceType, options: FollowOptions): AsyncGenerator<Change> {
+export async function* followChanges(api: Api, type: ResourceType, options: ChangeOptions): AsyncGenerator<Change> {
   const { signal, onConnection, relist } = options
   const backoff = createBackoff({ firstMs: 100, maxMs: 3_000 })
   let version = options.resourceVersion
@@ -70,7 +70,7 @@ export function isTransientError(error: unknown): boolean {
 async function* openWatch(
   api: Api,
   type: ResourceType,
-  { accept, namespace, labelSelector, fieldSelector, signal }: FollowOptions,
+  { accept, namespace, labelSelector, fieldSelector, signal }: ChangeOptions,
   resourceVersion: string,
   onOpen: () => void,
 ): AsyncGenerator<WatchEvent> {

@@ -1,6 +1,6 @@
 /** `flotilla secrets`: status and rotation of the keys that encrypt Secrets at rest. */
 
-import { SECRET_KEYS_PATH, type SecretsReport } from '../../../lib/server-api/secret-keys.ts'
+import { SECRET_KEYS_PATH, type SecretsReport } from '../../../lib/domain/server-api/secret-keys.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { noteIfInterrupted } from '../client/continuation.ts'
 import type { Session } from '../client/session.ts'

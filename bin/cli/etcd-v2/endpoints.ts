@@ -1,8 +1,8 @@
 /** Endpoints of an etcd v2 API, served by Flotilla or by etcd itself. */
 
 import { Option } from 'commander'
+import { ROOT_ETCD_SOCKET } from '../../../lib/domain/server-api/legacy-forwarding.ts'
 import { trimEnd } from '../../../lib/encoding/trim.ts'
-import { ROOT_ETCD_SOCKET } from '../../../lib/server-api/legacy-forwarding.ts'
 
 export interface Endpoint {
   /** Scheme, host, port and path prefix, without a slash at the end and without credentials. */

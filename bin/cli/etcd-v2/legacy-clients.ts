@@ -1,12 +1,13 @@
 /** `flotilla legacy-clients`: allows or denies the clients of the etcd v2 and fleet APIs that have no credentials. */
+
+import { Namespace } from '../../../crds/kubernetes/index.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import {
   areLegacyClientsDenied,
   LEGACY_CLIENTS_ANNOTATION,
   SETTINGS_NAMESPACE,
-} from '../../../crds/access/fleet-settings.ts'
-import { Namespace } from '../../../crds/kubernetes/index.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
-import { LEGACY_CLIENTS_WARNING } from '../../../lib/server-api/legacy-access.ts'
+} from '../../../lib/domain/access/fleet-settings.ts'
+import { LEGACY_CLIENTS_WARNING } from '../../../lib/domain/server-api/legacy-access.ts'
 import { hasFeature, requireSupportedServer } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'

@@ -4,10 +4,6 @@ import { age } from '../../../crds/kind/age.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import { CONFIG_HASH, PROJECT_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
-import { DEPLOYMENTS, JOBS, NAMESPACES, objectPath, STATEFUL_SETS } from '../../../lib/client/resources.ts'
-import { toJson } from '../../../lib/encoding/json.ts'
-import { toYaml } from '../../../lib/encoding/yaml.ts'
 import {
   type FieldChange,
   type History,
@@ -15,7 +11,11 @@ import {
   type Revision,
   UNDO,
   type UndoResult,
-} from '../../../lib/history/api.ts'
+} from '../../../lib/client/history.ts'
+import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
+import { DEPLOYMENTS, JOBS, NAMESPACES, objectPath, STATEFUL_SETS } from '../../../lib/client/resources.ts'
+import { toJson } from '../../../lib/encoding/json.ts'
+import { toYaml } from '../../../lib/encoding/yaml.ts'
 import { requireSupportedServer } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import { listObjects } from '../client/objects.ts'

@@ -1,9 +1,9 @@
 /** The rollout that follows an undo. */
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import type { UndoResult } from '../../../lib/client/history.ts'
 import { DAEMON_SETS, DEPLOYMENTS, PODS, STATEFUL_SETS, UNITS } from '../../../lib/client/resources.ts'
-import type { UndoResult } from '../../../lib/history/api.ts'
+import { isOnLostMachine, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { isOnLostMachine, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'

@@ -2,7 +2,7 @@
 import { shortImageId } from '../../../crds/image/reference.ts'
 import { age } from '../../../crds/kind/age.ts'
 import { LOADED_IMAGES } from '../../../lib/client/resources.ts'
-import { describeImages, type FleetImage } from '../../../lib/images/listing.ts'
+import { describeImages, type FleetImage } from '../../../lib/domain/images/listing.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { hasPermission, permissionFor } from '../client/permissions.ts'

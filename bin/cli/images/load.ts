@@ -2,7 +2,7 @@
 
 import { stat } from 'node:fs/promises'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { nameUsers } from '../../../lib/images/usage.ts'
+import { nameUsers } from '../../../lib/domain/images/usage.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'

@@ -1,10 +1,10 @@
 /** The images of one namespace. The server checks, distributes and records them. */
 import type { Readable } from 'node:stream'
 import { shortImageId } from '../../../crds/image/reference.ts'
-import { attachImageSession } from '../../../lib/agent-api/images.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { captureOutput } from '../../../lib/client/exec.ts'
-import { LAYER_OFFER, type LayerOffer, offerLayers } from '../../../lib/images/layer-offer.ts'
+import { attachImageSession } from '../../../lib/domain/agent-api/images.ts'
+import { LAYER_OFFER, type LayerOffer, offerLayers } from '../../../lib/domain/images/layer-offer.ts'
 import {
   IMAGES_SUBRESOURCE,
   type ImageOffer,
@@ -15,7 +15,7 @@ import {
   namespaceImagesPath,
   type OfferResult,
   RESTRICTION_EXIT_CODE,
-} from '../../../lib/server-api/namespace-images.ts'
+} from '../../../lib/domain/server-api/namespace-images.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 import { requireFeature } from '../client/fleet-info.ts'
 import { requirePermissions } from '../client/permissions.ts'

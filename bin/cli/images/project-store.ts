@@ -4,7 +4,7 @@ import {
   ImageRestrictionError,
   type LoadResult,
   type OfferResult,
-} from '../../../lib/server-api/namespace-images.ts'
+} from '../../../lib/domain/server-api/namespace-images.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import type { DockerImage } from './docker.ts'

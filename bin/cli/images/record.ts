@@ -2,8 +2,8 @@
 import type { LoadedImage, LoadedImageSpec } from '../../../crds/image/loaded-image.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
-import { recordName } from '../../../lib/images/record-name.ts'
-import { type SourceDigests, toDigestAnnotations, toDigestLabels } from '../../../lib/images/source-digests.ts'
+import { recordName } from '../../../lib/domain/images/record-name.ts'
+import { type SourceDigests, toDigestAnnotations, toDigestLabels } from '../../../lib/domain/images/source-digests.ts'
 import type { Session } from '../client/session.ts'
 
 interface RecordOptions {

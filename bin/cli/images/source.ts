@@ -1,7 +1,7 @@
 /** The images that a command is about to send. Their layers are read only if the fleet lacks them. */
-import type { ArchivedImage } from '../../../lib/images/archive.ts'
-import { selectBuilds } from '../../../lib/images/oci-layout.ts'
-import type { SourceDigests } from '../../../lib/images/source-digests.ts'
+import type { ArchivedImage } from '../../../lib/domain/images/archive.ts'
+import { selectBuilds } from '../../../lib/domain/images/oci-layout.ts'
+import type { SourceDigests } from '../../../lib/domain/images/source-digests.ts'
 import type { Content } from './content.ts'
 
 export interface SourceBuild extends ArchivedImage, SourceDigests {

@@ -1,10 +1,10 @@
 /** Packs the layers that a receiver lacks into an archive, and reports the progress of sending it. */
 import { randomBytes } from 'node:crypto'
 import { Readable } from 'node:stream'
-import { RESEND_ARCHIVE } from '../../../lib/agent-api/images.ts'
 import { ConnectionLostError } from '../../../lib/client/exec.ts'
-import { computeChainIds, MISSING_LAYERS } from '../../../lib/images/layer-offer.ts'
-import { END_OF_ARCHIVE, tarHeader, tarPadding } from '../../../lib/images/tar.ts'
+import { RESEND_ARCHIVE } from '../../../lib/domain/agent-api/images.ts'
+import { computeChainIds, MISSING_LAYERS } from '../../../lib/domain/images/layer-offer.ts'
+import { END_OF_ARCHIVE, tarHeader, tarPadding } from '../../../lib/domain/images/tar.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'

@@ -3,19 +3,19 @@ import { Readable } from 'node:stream'
 import type WebSocket from 'ws'
 import { hasAgentFeature, IMAGE_LAYERS } from '../../../crds/machine/agent-features.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
+import { captureOutput } from '../../../lib/client/exec.ts'
+import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
 import {
   attachImageSession,
   COPY_IMAGE,
   IMAGE_LOAD_PATH,
   PARTIAL_LOAD,
   RECORDED_LOAD,
-} from '../../../lib/agent-api/images.ts'
-import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
-import { captureOutput } from '../../../lib/client/exec.ts'
-import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
-import { LAYER_OFFER, offerLayers } from '../../../lib/images/layer-offer.ts'
-import { selectBuilds } from '../../../lib/images/oci-layout.ts'
-import { recordName } from '../../../lib/images/record-name.ts'
+} from '../../../lib/domain/agent-api/images.ts'
+import { LAYER_OFFER, offerLayers } from '../../../lib/domain/images/layer-offer.ts'
+import { selectBuilds } from '../../../lib/domain/images/oci-layout.ts'
+import { recordName } from '../../../lib/domain/images/record-name.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 import type { Session } from '../client/session.ts'
 import { listChainIds, planUpload, sendUntilIntact, type Transfer, type UploadPlan } from './transfer.ts'

@@ -1,12 +1,10 @@
 /** `flotilla acme`: edits the settings for automatic certificates. */
 import { createReadStream } from 'node:fs'
 import type { Secret } from '../../../crds/kubernetes/index.ts'
-import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/acme/credentials.ts'
-import { checkSettings } from '../../../lib/acme/settings.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, INGRESS_CLASSES, objectPath, SECRETS } from '../../../lib/client/resources.ts'
-import { decodeText } from '../../../lib/encoding/text-encoding.ts'
-import { readResponseBody } from '../../../lib/http/response-body.ts'
+import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/domain/acme/credentials.ts'
+import { checkSettings } from '../../../lib/domain/acme/settings.ts'
 import {
   ACME_CA_BUNDLE,
   ACME_CREDENTIALS_VERSION,
@@ -14,8 +12,10 @@ import {
   ACME_EAB_KEY_ID,
   ACME_EMAIL,
   ACME_THUMBPRINT,
-} from '../../../lib/ingress/acme.ts'
-import { CLASS_NAME } from '../../../lib/ingress/class.ts'
+} from '../../../lib/domain/ingress/acme.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
+import { decodeText } from '../../../lib/encoding/text-encoding.ts'
+import { readResponseBody } from '../../../lib/http/response-body.ts'
 import { readCaBundle } from '../client/ca-bundle.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'

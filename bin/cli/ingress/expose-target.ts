@@ -8,7 +8,7 @@ import { isMirror } from '../../../crds/machine/mirror.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { INSTANCE_OF, isParent } from '../../../crds/unit/unit-set.ts'
-import { PROJECT_LABEL, SERVICE_LABEL } from '../../../lib/compose/names.ts'
+import { PROJECT_LABEL, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 
 type Labels = Readonly<Record<string, string>>
 

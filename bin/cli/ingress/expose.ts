@@ -21,16 +21,18 @@ import {
   STATEFUL_SETS,
   UNITS,
 } from '../../../lib/client/resources.ts'
-import { workloadName } from '../../../lib/compose/names.ts'
-import { type Applied, applyObject } from '../../../lib/manifests/apply-object.ts'
-import { readObject, renderObjects } from '../client/objects.ts'
+import { workloadName } from '../../../lib/domain/compose/names.ts'
+import { type Applied, applyObject } from '../../../lib/domain/manifests/apply-object.ts'
+import { readObject } from '../client/objects.ts'
+import { renderObjects } from '../client/render.ts'
 import type { Session } from '../client/session.ts'
 import type { Change } from '../objects/atomic/change.ts'
 import { asUnit, unitNameOf } from '../units/units.ts'
-import { checkExposure, NotServedError, type Reach, readReach } from './expose-check.ts'
+import { checkExposure, NotServedError, readReach } from './expose-check.ts'
 import { handleFailedCheck } from './expose-revert.ts'
 import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, type Workload, workloadTarget } from './expose-target.ts'
 import { findObject, type Routing, readRouting } from './objects.ts'
+import type { Reach } from './proxy-checks.ts'
 import {
   buildIngress,
   buildRoutePolicy,

@@ -5,16 +5,16 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { INGRESS_READY } from '../../../lib/ingress/class.ts'
+import { INGRESS_READY } from '../../../lib/domain/ingress/class.ts'
 import {
   EXCLUDE_LABEL,
   FIREWALL_BLOCKED,
   IGNORE_FIREWALL_ANNOTATION,
   INGRESS_EXCLUDED,
   TAKE_PORTS_ANNOTATION,
-} from '../../../lib/ingress/machines.ts'
-import { isHandledByBuiltInController, planIngresses } from '../../../lib/ingress/plan.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+} from '../../../lib/domain/ingress/machines.ts'
+import { isHandledByBuiltInController, planIngresses } from '../../../lib/domain/ingress/plan.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'

@@ -1,6 +1,6 @@
 /** Reads the objects behind Ingresses. */
 import { INGRESSES, type ResourceType } from '../../../lib/client/resources.ts'
-import type { Ingress, IngressClass } from '../../../lib/ingress/class.ts'
+import type { Ingress, IngressClass } from '../../../lib/domain/ingress/class.ts'
 import { readIngressClasses } from '../client/fleet-info.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'

@@ -1,7 +1,7 @@
 /** Summarizes the proxies' checks of an Ingress with one backend. Pure. */
 
-import { FIREWALL_BLOCKED } from '../../../lib/ingress/machines.ts'
-import type { ProxyCheck, RouteCheck } from '../../../lib/ingress/route-check.ts'
+import { FIREWALL_BLOCKED } from '../../../lib/domain/ingress/machines.ts'
+import type { ProxyCheck, RouteCheck } from '../../../lib/domain/ingress/route-check.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 

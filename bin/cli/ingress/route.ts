@@ -1,13 +1,13 @@
 /** The objects that publish a port on host names, for `flotilla expose` and for Compose projects. Pure. */
 import { isIP } from 'node:net'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { ADMIT_PROXIES } from '../../../crds/kubernetes/namespace-isolation.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
-import { readAcmeSettings } from '../../../lib/acme/settings.ts'
-import { isOrderable, readZones } from '../../../lib/acme/zones.ts'
-import { HTTPS_REDIRECT } from '../../../lib/ingress/annotations.ts'
-import { CLASS_NAME, type Ingress } from '../../../lib/ingress/class.ts'
-import { planIngresses } from '../../../lib/ingress/plan.ts'
+import { readAcmeSettings } from '../../../lib/domain/acme/settings.ts'
+import { isOrderable, readZones } from '../../../lib/domain/acme/zones.ts'
+import { HTTPS_REDIRECT } from '../../../lib/domain/ingress/annotations.ts'
+import { CLASS_NAME, type Ingress } from '../../../lib/domain/ingress/class.ts'
+import { planIngresses } from '../../../lib/domain/ingress/plan.ts'
+import { ADMIT_PROXIES } from '../../../lib/domain/network/namespace-isolation.ts'
 import type { Routing } from './objects.ts'
 
 type Labels = Readonly<Record<string, string>>

@@ -1,10 +1,15 @@
 /** `flotilla ingress`: the classes that Flotilla serves, and the proxies that it trusts. */
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { collectionPath, INGRESS_CLASSES, objectPath } from '../../../lib/client/resources.ts'
-import { NGINX_DEFAULTS } from '../../../lib/ingress/annotations.ts'
-import { CLASS_NAME, CONTROLLER_NAME, type IngressClass, isOfOtherController } from '../../../lib/ingress/class.ts'
-import { parseRanges } from '../../../lib/ingress/features/option.ts'
-import { PROXY_PROTOCOL_FROM, readFrontProxies, TRUSTED_PROXIES } from '../../../lib/ingress/proxies.ts'
+import { NGINX_DEFAULTS } from '../../../lib/domain/ingress/annotations.ts'
+import {
+  CLASS_NAME,
+  CONTROLLER_NAME,
+  type IngressClass,
+  isOfOtherController,
+} from '../../../lib/domain/ingress/class.ts'
+import { parseRanges } from '../../../lib/domain/ingress/features/option.ts'
+import { PROXY_PROTOCOL_FROM, readFrontProxies, TRUSTED_PROXIES } from '../../../lib/domain/ingress/proxies.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { findObject } from './objects.ts'

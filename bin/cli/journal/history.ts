@@ -1,9 +1,8 @@
 /** Prints stored lines that include those of deleted pods, which only the server's log search finds. */
 import { Readable } from 'node:stream'
-import { MAX_RUNNING_SEARCHES } from '../../../lib/agent-api/log-search.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { lineBatches } from '../../../lib/encoding/lines.ts'
+import { MAX_RUNNING_SEARCHES } from '../../../lib/domain/agent-api/log-search.ts'
 import {
   LOGS_PATH,
   type LogQuery,
@@ -11,7 +10,8 @@ import {
   type LogWarning,
   MACHINE_NOT_READY,
   MAX_TAIL,
-} from '../../../lib/logs/api.ts'
+} from '../../../lib/domain/logs/api.ts'
+import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { describeFailure } from '../client/api.ts'
 import { hasFeature } from '../client/fleet-info.ts'

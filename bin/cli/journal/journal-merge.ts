@@ -1,6 +1,6 @@
 /** Merges tails and followed logs by time. Each log keeps its own order, regardless of clock skew. */
 
-import { sortBatchesByTime } from '../../../lib/agent-api/journal-entry.ts'
+import { sortBatchesByTime } from '../../../lib/domain/agent-api/journal-entry.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import type { JournalLine } from './log-types.ts'
 

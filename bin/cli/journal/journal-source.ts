@@ -2,12 +2,16 @@
  * Reads and formats the log of one unit, container or machine, or of an Ingress on one machine. After a disconnect, reading resumes at its cursor.
  */
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { type AccessLogRetention, parseRetention, RETENTION_PARAMETER } from '../../../lib/agent-api/access-log.ts'
-import { parseEntry } from '../../../lib/agent-api/journal-entry.ts'
-import { renderLine } from '../../../lib/agent-api/log-text.ts'
 import { createBackoff } from '../../../lib/async/backoff.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { INGRESSES, MACHINES, objectPath, UNITS } from '../../../lib/client/resources.ts'
+import {
+  type AccessLogRetention,
+  parseRetention,
+  RETENTION_PARAMETER,
+} from '../../../lib/domain/agent-api/access-log.ts'
+import { parseEntry } from '../../../lib/domain/agent-api/journal-entry.ts'
+import { renderLine } from '../../../lib/domain/agent-api/log-text.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { type Api, describeFailure } from '../client/api.ts'

@@ -1,6 +1,6 @@
 /** Selects log lines by `--since`, `--until` and `--grep`. */
-import type { LogQuery } from '../../../lib/logs/api.ts'
-import { compilePattern } from '../../../lib/logs/pattern.ts'
+import type { LogQuery } from '../../../lib/domain/logs/api.ts'
+import { compilePattern } from '../../../lib/domain/logs/pattern.ts'
 import type { JournalLine } from './log-types.ts'
 import { type PeriodFlags, parsePeriod } from './since.ts'
 

@@ -1,5 +1,5 @@
 /** The types shared by the readers of journals and container logs. */
-import type { JournalEntry } from '../../../lib/agent-api/journal-entry.ts'
+import type { JournalEntry } from '../../../lib/domain/agent-api/journal-entry.ts'
 
 export interface JournalLine extends JournalEntry {
   readonly machine: string

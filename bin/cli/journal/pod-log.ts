@@ -2,9 +2,9 @@
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { objectPath, PODS } from '../../../lib/client/resources.ts'
+import type { ContainerLine } from '../../../lib/domain/logs/api.ts'
+import { parseTimestampUs, TIMESTAMP } from '../../../lib/domain/logs/timestamp.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
-import type { ContainerLine } from '../../../lib/logs/api.ts'
-import { parseTimestampUs, TIMESTAMP } from '../../../lib/logs/timestamp.ts'
 import type { Api } from '../client/api.ts'
 import type { Container, JournalLine, ReadOptions, Source } from './log-types.ts'
 

@@ -2,8 +2,8 @@
 
 import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
 import { hasCause } from '../../../lib/client/api-error.ts'
-import { MACHINE_NOT_READY } from '../../../lib/logs/api.ts'
-import { mergeByTime } from '../../../lib/logs/merge.ts'
+import { MACHINE_NOT_READY } from '../../../lib/domain/logs/api.ts'
+import { mergeByTime } from '../../../lib/domain/logs/merge.ts'
 import { type Api, describeFailure } from '../client/api.ts'
 import { MAX_OPEN } from './journal-follow.ts'
 import { newestLines } from './journal-merge.ts'

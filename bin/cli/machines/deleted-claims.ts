@@ -1,10 +1,10 @@
 /** Protects Terminating claims from a drain on a server of release 0.4.0, which erases them when their pods stop. */
 
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
 import { CLAIMS, PODS, VOLUMES } from '../../../lib/client/resources.ts'
-import { isActive } from '../../../lib/workloads/pod-state.ts'
+import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
+import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import type { Session } from '../client/session.ts'

@@ -1,10 +1,10 @@
 /** Follows the status of a drain or a removal, through restarts of the server. */
 import { AWAITING_DNS, DRAINED, isDraining } from '../../../crds/machine/drain.ts'
-import { activeRequest, hasActiveRequest, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { drainOperation } from '../../../lib/diagnosis/drain.ts'
+import { drainOperation } from '../../../lib/domain/diagnosis/drain.ts'
+import { activeRequest, hasActiveRequest, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'

@@ -1,10 +1,10 @@
 /** Records a drain or a removal on a Machine, or joins the one in progress. */
 import { randomUUID } from 'node:crypto'
 import { drainTaint, isDraining, withDrain } from '../../../crds/machine/drain.ts'
-import { activeRequest, hasFailedRequest } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
+import { activeRequest, hasFailedRequest } from '../../../lib/domain/machines/drain-request.ts'
 import { patchWithRetry } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 

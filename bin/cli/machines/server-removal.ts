@@ -1,13 +1,14 @@
 /** The part of `flotilla machine remove` that concerns a machine that is also a server. */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { activeRequest } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
-import { MEMBERS_PATH, type MemberReport } from '../../../lib/server-api/control-plane.ts'
-import { deleteMember, readMembers } from '../../../lib/server-api/member-requests.ts'
+import { activeRequest } from '../../../lib/domain/machines/drain-request.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { MEMBERS_PATH, type MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
+import { deleteMember, readMembers } from '../../../lib/domain/server-api/member-requests.ts'
 import {
   countTolerableFailures,
   describeLostTolerance,
@@ -15,8 +16,7 @@ import {
   findHostedMembers,
   findHostMachines,
   isVoter,
-} from '../../../lib/server-api/membership.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+} from '../../../lib/domain/server-api/membership.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import { hasPermission } from '../client/permissions.ts'
 import { awaitFailoverFromRemovedServer } from '../client/removed-server.ts'

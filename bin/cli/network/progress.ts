@@ -1,13 +1,24 @@
 /** Determines from the machines' own reports whether they use the network's backend. Pure. */
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { NETWORK_READY } from '../../../crds/machine/network-isolation.ts'
-import { APPLIED_BACKEND_ANNOTATION, type Backend, formatBackend, tunnelPort } from '../../../crds/subnet/backend.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
-import { type Network, readSubnets } from '../../../crds/subnet/subnet-network.ts'
-import { findRelay, holderOf, isDirect, readWireguard, type WireguardPeer } from '../../../crds/subnet/wireguard.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import type { Fleet } from '../../../lib/network/wireguard-switch.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { NETWORK_READY } from '../../../lib/domain/machines/network-isolation.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import {
+  APPLIED_BACKEND_ANNOTATION,
+  type Backend,
+  formatBackend,
+  tunnelPort,
+} from '../../../lib/domain/network/backend.ts'
+import { type Network, readSubnets } from '../../../lib/domain/network/subnet-network.ts'
+import {
+  findRelay,
+  holderOf,
+  isDirect,
+  readWireguard,
+  type WireguardPeer,
+} from '../../../lib/domain/network/wireguard.ts'
+import type { Fleet } from '../../../lib/domain/network/wireguard-switch.ts'
 
 export interface MachineProgress {
   readonly name: string

@@ -2,6 +2,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { Service } from '../../../crds/kubernetes/index.ts'
+import { publishedServiceRange } from '../../../crds/subnet/service-range.ts'
+import { Subnet } from '../../../crds/subnet/subnet.ts'
+import { collectionPath, objectPath, SUBNETS } from '../../../lib/client/resources.ts'
+import type { ApiResponse } from '../../../lib/client/transport.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import {
   type Backend,
   describeBackend,
@@ -11,15 +16,10 @@ import {
   hasTunnel,
   readPendingSwitch,
   requestedBackend,
-} from '../../../crds/subnet/backend.ts'
-import { publishedServiceRange } from '../../../crds/subnet/service-range.ts'
-import { Subnet } from '../../../crds/subnet/subnet.ts'
-import type { Network } from '../../../crds/subnet/subnet-network.ts'
-import { collectionPath, objectPath, SUBNETS } from '../../../lib/client/resources.ts'
-import type { ApiResponse } from '../../../lib/client/transport.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
-import { choosePodRange, ROOT_NAME } from '../../../lib/network/root-subnet.ts'
-import { describeWait, type Fleet, findBlockers, hasProblem } from '../../../lib/network/wireguard-switch.ts'
+} from '../../../lib/domain/network/backend.ts'
+import { choosePodRange, ROOT_NAME } from '../../../lib/domain/network/root-subnet.ts'
+import type { Network } from '../../../lib/domain/network/subnet-network.ts'
+import { describeWait, type Fleet, findBlockers, hasProblem } from '../../../lib/domain/network/wireguard-switch.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { noteIfInterrupted } from '../client/continuation.ts'
 import { retryTransient } from '../client/retry.ts'

@@ -1,10 +1,10 @@
 /** `flotilla network status`. */
 import { Machine } from '../../../crds/machine/machine.ts'
-import { describeBackend, formatCancelCommand, readPendingSwitch } from '../../../crds/subnet/backend.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
-import { type Network, readSubnets } from '../../../crds/subnet/subnet-network.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
-import { describeWait, type Fleet, findBlockers } from '../../../lib/network/wireguard-switch.ts'
+import { describeBackend, formatCancelCommand, readPendingSwitch } from '../../../lib/domain/network/backend.ts'
+import { type Network, readSubnets } from '../../../lib/domain/network/subnet-network.ts'
+import { describeWait, type Fleet, findBlockers } from '../../../lib/domain/network/wireguard-switch.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { printable } from '../terminal/output.ts'

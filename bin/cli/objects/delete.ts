@@ -12,7 +12,7 @@ import {
   type ResourceType,
   typeOfObject,
 } from '../../../lib/client/resources.ts'
-import type { Manifest, ManifestError } from '../../../lib/manifests/manifest-text.ts'
+import type { Manifest, ManifestError } from '../../../lib/domain/manifests/manifest-text.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { describeFailure } from '../client/api.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'

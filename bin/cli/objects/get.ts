@@ -4,21 +4,10 @@ import type { ApiObject, Metadata } from '../../../crds/kind/kind.ts'
 import { qualifiedName, type ResourceType, resolveTargets, type Target } from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { describeFailure } from '../client/api.ts'
-import {
-  isObjectFormat,
-  listObjects,
-  listTable,
-  type ObjectFormat,
-  readObject,
-  readTable,
-  renderName,
-  renderObject,
-  renderObjects,
-  type Selection,
-  TABLE_ACCEPT,
-  tableOf,
-} from '../client/objects.ts'
+import { listObjects, readObject, type Selection } from '../client/objects.ts'
+import { isObjectFormat, type ObjectFormat, renderName, renderObject, renderObjects } from '../client/render.ts'
 import type { Session } from '../client/session.ts'
+import { listTable, readTable, TABLE_ACCEPT, tableOf } from '../client/tables.ts'
 import { type ChangeType, followChanges } from '../client/watch.ts'
 import { type Row, type Table, tablePrinter } from '../terminal/table.ts'
 

@@ -3,10 +3,10 @@ import { readdir, readFile, stat } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { checkUnitName } from '../../../crds/unit/unit-name.ts'
+import { isComposeFile } from '../../../lib/domain/manifests/compose-file.ts'
+import { type Manifest, type ManifestError, parseManifests } from '../../../lib/domain/manifests/manifest-text.ts'
+import { type DropIn, isUnitFile, unitOfFile } from '../../../lib/domain/manifests/unit-file.ts'
 import { decodeText } from '../../../lib/encoding/text-encoding.ts'
-import { isComposeFile } from '../../../lib/manifests/compose-file.ts'
-import { type Manifest, type ManifestError, parseManifests } from '../../../lib/manifests/manifest-text.ts'
-import { type DropIn, isUnitFile, unitOfFile } from '../../../lib/manifests/unit-file.ts'
 import { describeFileError } from '../terminal/failure.ts'
 
 export interface ReadOptions {

@@ -3,18 +3,18 @@
 import { Namespace, NetworkPolicy, Service } from '../../../crds/index.ts'
 import type { ObjectOf } from '../../../crds/kind/kind.ts'
 import { selectsComposePods } from '../../../crds/kubernetes/compose-labels.ts'
+import { Ingress } from '../../../crds/kubernetes/network.ts'
+import type { Draft } from '../../../lib/client/client.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
+import { listServiceBackends } from '../../../lib/domain/ingress/backends.ts'
 import {
   ISOLATION_LABEL,
   isProxyPolicy,
   isUserPolicy,
   NON_COMPOSE_PODS,
   SAME_NAMESPACE_POLICY,
-} from '../../../crds/kubernetes/namespace-isolation.ts'
-import { Ingress } from '../../../crds/kubernetes/network.ts'
-import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
-import type { Draft } from '../../../lib/client/client.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
-import { listServiceBackends } from '../../../lib/ingress/backends.ts'
+} from '../../../lib/domain/network/namespace-isolation.ts'
+import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 

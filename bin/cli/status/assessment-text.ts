@@ -1,6 +1,6 @@
 /** The parts that `flotilla status OBJECT` and `flotilla why` share. */
-import type { Evidence } from '../../../lib/diagnosis/evidence.ts'
-import { type Assessment, CONTROL_PLANE, type ObjectRef } from '../../../lib/diagnosis/report.ts'
+import type { Evidence } from '../../../lib/domain/diagnosis/evidence.ts'
+import { type Assessment, CONTROL_PLANE, type ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
 import { formatCause, formatEvidence } from '../client/diagnosis.ts'
 import { type Reference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'

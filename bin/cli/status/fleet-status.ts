@@ -1,8 +1,8 @@
 /** `flotilla status` without arguments: the size of the fleet and its problems. */
 
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
-import { type Availability, listNames, rankByUrgency } from '../../../lib/diagnosis/availability.ts'
-import type { Evidence } from '../../../lib/diagnosis/evidence.ts'
+import { type Availability, listNames, rankByUrgency } from '../../../lib/domain/diagnosis/availability.ts'
+import type { Evidence } from '../../../lib/domain/diagnosis/evidence.ts'
 import {
   CONTROL_PLANE,
   concernsOnlyData,
@@ -11,7 +11,7 @@ import {
   isStoreOutage,
   type Notice,
   type Problem,
-} from '../../../lib/diagnosis/report.ts'
+} from '../../../lib/domain/diagnosis/report.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { formatCause, formatEvidence, readEvidence } from '../client/diagnosis.ts'
 import { hasPermission } from '../client/permissions.ts'

@@ -5,8 +5,9 @@ import type { Kind, Metadata } from '../../../crds/kind/kind.ts'
 import { FORMERLY_STORED_ONLY } from '../../../crds/kubernetes/formerly-stored-only.ts'
 import { Namespace } from '../../../crds/kubernetes/namespace.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
-import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
+import type { ResourceType } from '../../../lib/client/resources.ts'
+import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 
@@ -32,7 +33,7 @@ export async function findInactivePolicies({
 }: Pick<Session, 'api' | 'signal'>): Promise<InactivePolicies> {
   const forbidden: string[] = []
   const listInactive = async (kind: Kind) => {
-    const type = { ...kind, versions: [kind.version], namespaced: kind.scope === 'Namespaced' }
+    const type: ResourceType = { ...kind, versions: [kind.version], namespaced: kind.scope === 'Namespaced' }
     const { items } = await listObjects(api, type, { signal }).catch((error: unknown) => {
       if (isApiError(error, 403)) forbidden.push(kind.kind)
       if (isApiError(error, 403, 404, 503, 504)) return { items: [] }

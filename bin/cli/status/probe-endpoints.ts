@@ -3,7 +3,7 @@
  * closed immediately, without sending data.
  */
 import { isApiError } from '../../../lib/client/api-error.ts'
-import type { ProbeResult, ReadyEndpoint } from '../../../lib/diagnosis/report.ts'
+import type { ProbeResult, ReadyEndpoint } from '../../../lib/domain/diagnosis/report.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import type { Session } from '../client/session.ts'
 import { capture } from '../machines/exec.ts'

@@ -1,7 +1,7 @@
 /** Reads what `flotilla status` prints. While the store is down, it sends no request that would wait for the store. */
 
 import { NAMESPACES, objectPath } from '../../../lib/client/resources.ts'
-import { type FleetReport, isStoreOutage, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
+import { type FleetReport, isStoreOutage, type Notice, type Problem } from '../../../lib/domain/diagnosis/report.ts'
 import { readFleetReport } from '../client/diagnosis.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import type { Session } from '../client/session.ts'

@@ -1,8 +1,8 @@
 /** Formats a timeline for the terminal, in the local time zone. Pure. */
 import { humanDuration } from '../../../crds/kind/age.ts'
-import { formatRef } from '../../../lib/diagnosis/report.ts'
-import type { TimelineEntry, TimelineReport } from '../../../lib/timeline/api.ts'
-import { observedIntervals, observedMs } from '../../../lib/timeline/periods.ts'
+import { formatRef } from '../../../lib/domain/diagnosis/report.ts'
+import type { TimelineEntry, TimelineReport } from '../../../lib/domain/timeline/api.ts'
+import { observedIntervals, observedMs } from '../../../lib/domain/timeline/periods.ts'
 import { type Paint, printable, type Tone } from '../terminal/output.ts'
 
 interface Times {

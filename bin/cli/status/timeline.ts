@@ -2,9 +2,9 @@
 
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { NAMESPACES, PODS, type ResourceType } from '../../../lib/client/resources.ts'
-import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
-import { MAX_LIMIT, TIMELINE_PATH, type TimelineQuery, type TimelineReport } from '../../../lib/timeline/api.ts'
-import { OWNED_KINDS } from '../../../lib/workloads/owner-chain.ts'
+import { CONTROL_PLANE } from '../../../lib/domain/diagnosis/report.ts'
+import { MAX_LIMIT, TIMELINE_PATH, type TimelineQuery, type TimelineReport } from '../../../lib/domain/timeline/api.ts'
+import { OWNED_KINDS } from '../../../lib/domain/workloads/owner-chain.ts'
 import { assess } from '../client/diagnosis.ts'
 import { requireFeature } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'

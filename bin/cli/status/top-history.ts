@@ -13,10 +13,10 @@ import {
   SERVICES,
   UNITS,
 } from '../../../lib/client/resources.ts'
-import { formatRef } from '../../../lib/diagnosis/report.ts'
-import { USAGE_PATH, type UsageQuery, type UsageReport } from '../../../lib/usage/api.ts'
-import { HOUR_MS, MINUTE_MS } from '../../../lib/usage/points.ts'
-import { ownerChain } from '../../../lib/workloads/owner-chain.ts'
+import { formatRef } from '../../../lib/domain/diagnosis/report.ts'
+import { USAGE_PATH, type UsageQuery, type UsageReport } from '../../../lib/domain/usage/api.ts'
+import { HOUR_MS, MINUTE_MS } from '../../../lib/domain/usage/points.ts'
+import { ownerChain } from '../../../lib/domain/workloads/owner-chain.ts'
 import { requireFeature } from '../client/fleet-info.ts'
 import { listObjects } from '../client/objects.ts'
 import { parseReference } from '../client/reference.ts'

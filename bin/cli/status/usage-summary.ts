@@ -1,5 +1,5 @@
 /** Summarizes the usage of a period, and formats it as a table. Pure. */
-import type { SubjectUsage, UsageReport } from '../../../lib/usage/api.ts'
+import type { SubjectUsage, UsageReport } from '../../../lib/domain/usage/api.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import type { Paint } from '../terminal/output.ts'
 import { tablePrinter } from '../terminal/table.ts'

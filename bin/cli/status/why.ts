@@ -5,8 +5,8 @@ import { age } from '../../../crds/kind/age.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Event } from '../../../crds/kubernetes/index.ts'
 import { EVENTS, PODS, SERVICES } from '../../../lib/client/resources.ts'
-import { formatUndoCommand } from '../../../lib/diagnosis/evidence.ts'
-import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
+import { formatUndoCommand } from '../../../lib/domain/diagnosis/evidence.ts'
+import type { Assessment, ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { assess, readEvidence } from '../client/diagnosis.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
@@ -66,7 +66,7 @@ async function withDefaultFallback(
   word: string,
   target: Reference | ObjectRef,
 ): Promise<Reference | ObjectRef> {
-  if (!('type' in target) || ![PODS, SERVICES].includes(target.type)) return target
+  if (!('type' in target) || (target.type !== PODS && target.type !== SERVICES)) return target
   if (target.namespace === 'default' || word.split('/').length > 2) return target
   const isReadableIn = (namespace: string | undefined) =>
     readObject(api, target.type, target.name, { namespace, signal }).then(

@@ -1,7 +1,7 @@
 /** `flotilla cat`: prints stored units in the format of `systemctl cat`, without contacting machines. */
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { UNITS } from '../../../lib/client/resources.ts'
-import { withNewline } from '../../../lib/manifests/unit-file.ts'
+import { withNewline } from '../../../lib/domain/manifests/unit-file.ts'
 import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'

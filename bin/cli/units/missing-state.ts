@@ -1,11 +1,11 @@
 /** Reports a unit whose state is missing. */
 
-import { hasDurableState } from '../../../crds/backup/state-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ACTIVE } from '../../../crds/unit/unit-conditions.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { UNITS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { hasDurableState } from '../../../lib/domain/backups/state-directories.ts'
 import type { Api } from '../client/api.ts'
 import { assess } from '../client/diagnosis.ts'
 import type { Session } from '../client/session.ts'

@@ -1,24 +1,24 @@
 /** `flotilla restart` of units. For a set, it requests a rolling restart and follows the status. */
 
-import { maxUnavailableOf } from '../../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ACTIVE } from '../../../crds/unit/unit-conditions.ts'
+import { isParent } from '../../../crds/unit/unit-set.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { objectPath, UNITS } from '../../../lib/client/resources.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { formatOperation } from '../../../lib/domain/diagnosis/report.ts'
+import { describeRestartProgress, restartOperation } from '../../../lib/domain/diagnosis/restart.ts'
+import { maxUnavailableOf } from '../../../lib/domain/workloads/max-unavailable.ts'
+import { isBetweenRuns } from '../../../lib/domain/workloads/periodic-units.ts'
+import { findRestartRefusal } from '../../../lib/domain/workloads/unit-restart.ts'
 import {
   findUnfinishedRestart,
   isRestartAdvancing,
   readRestartStamp,
   type SetAction,
-} from '../../../crds/unit/unit-restart.ts'
-import { isParent } from '../../../crds/unit/unit-set.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import { objectPath, UNITS } from '../../../lib/client/resources.ts'
-import { findCondition } from '../../../lib/controller/conditions.ts'
-import { formatOperation } from '../../../lib/diagnosis/report.ts'
-import { describeRestartProgress, restartOperation } from '../../../lib/diagnosis/restart.ts'
+} from '../../../lib/domain/workloads/unit-restart-request.ts'
+import { isExitedOrSkipped, isUnitAvailable } from '../../../lib/domain/workloads/unit-state.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { isBetweenRuns } from '../../../lib/workloads/periodic-units.ts'
-import { findRestartRefusal } from '../../../lib/workloads/unit-restart.ts'
-import { isExitedOrSkipped, isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
 import { explainOldServer, hasFeature } from '../client/fleet-info.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'

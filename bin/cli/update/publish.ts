@@ -4,12 +4,17 @@ import { createReadStream, createWriteStream, existsSync } from 'node:fs'
 import { chmod, mkdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { basename, join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
-import { isOlder } from '../../../crds/update-policy/release.ts'
+import {
+  type ChannelIndex,
+  type ChannelRelease,
+  signIndex,
+  verifyIndex,
+} from '../../../lib/domain/update/channel-index.ts'
+import { isOlder } from '../../../lib/domain/update/release.ts'
 import { run, userToolEnv } from '../../../lib/os/command.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { installAdvice } from '../../../lib/os/install-advice.ts'
 import { readCertificate, readPair } from '../../../lib/pki/certificates.ts'
-import { type ChannelIndex, type ChannelRelease, signIndex, verifyIndex } from '../../../lib/update/channel-index.ts'
 
 export interface PublishOptions {
   readonly bundle: string

@@ -7,11 +7,11 @@ import {
   Upgrade,
   type UpgradeStatus,
 } from '../../../crds/upgrade/upgrade.ts'
-import { formatOperation } from '../../../lib/diagnosis/report.ts'
+import { formatOperation } from '../../../lib/domain/diagnosis/report.ts'
+import { REBOOT_WAIT_MS } from '../../../lib/domain/update/rebooting.ts'
+import { UPGRADE_OPERATION } from '../../../lib/domain/upgrade/progress.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
-import { REBOOT_WAIT_MS } from '../../../lib/update/rebooting.ts'
-import { UPGRADE_OPERATION } from '../../../lib/upgrade/progress.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { printable } from '../terminal/output.ts'
 import { SERVER_REMEDY } from './plan.ts'

@@ -1,11 +1,11 @@
 /** The command's checks: which hosts need a package, and which of those the controller cannot upgrade. Pure. */
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { isOlder } from '../../../crds/update-policy/release.ts'
 import type { UpgradePackage } from '../../../crds/upgrade/upgrade.ts'
+import { isOlder } from '../../../lib/domain/update/release.ts'
+import { checkEligibility, type Eligible, NOT_PACKAGED } from '../../../lib/domain/upgrade/eligibility.ts'
+import type { Facts } from '../../../lib/domain/upgrade/facts.ts'
+import { isServer } from '../../../lib/domain/upgrade/hosts.ts'
 import type { DebianPackage } from '../../../lib/os/debian-package.ts'
-import { checkEligibility, type Eligible, NOT_PACKAGED } from '../../../lib/upgrade/eligibility.ts'
-import type { Facts } from '../../../lib/upgrade/facts.ts'
-import { isServer } from '../../../lib/upgrade/hosts.ts'
 
 export type PackageFile = DebianPackage & UpgradePackage
 

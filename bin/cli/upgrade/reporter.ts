@@ -1,5 +1,5 @@
 /** Prints the progress of an upgrade. The checks, the upload and the status overlap, so each line is printed once. */
-import { describeProblem, type HostProgress } from '../../../lib/upgrade/progress.ts'
+import { describeProblem, type HostProgress } from '../../../lib/domain/upgrade/progress.ts'
 import { type Output, printable } from '../terminal/output.ts'
 
 export interface Reporter {

@@ -3,7 +3,7 @@
 import { UPGRADE_NAME, Upgrade, type UpgradePackage, type UpgradeSpec } from '../../../crds/upgrade/upgrade.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
-import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
+import { BACKUP_PATH } from '../../../lib/domain/server-api/backup.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { Permission } from '../client/permissions.ts'
 import { retryTransient } from '../client/retry.ts'

@@ -1,7 +1,7 @@
 /** `flotilla volume accept`: continues with a current copy whose disk was rolled back. */
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
-import { findCopyProblems, findCurrent, isRolledBack } from '../../../lib/data-copies/copies.ts'
-import { describeProblem } from '../../../lib/data-copies/messages.ts'
+import { findCopyProblems, findCurrent, isRolledBack } from '../../../lib/domain/data-copies/copies.ts'
+import { describeProblem } from '../../../lib/domain/data-copies/messages.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { parseSource } from './backups.ts'

@@ -19,8 +19,6 @@ import {
   listClaimTemplates,
   memberClaimName,
 } from '../../../crds/kubernetes/replicated-claims.ts'
-import { judgeBackups } from '../../../lib/backups/health.ts'
-import { describeBackoff } from '../../../lib/backups/pause-backoff.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import {
   CLAIMS,
@@ -30,7 +28,9 @@ import {
   UNITS,
   VOLUME_BACKUPS,
 } from '../../../lib/client/resources.ts'
-import { USER_CONTEXT_PATH, type UserContext } from '../../../lib/server-api/user-context.ts'
+import { judgeBackups } from '../../../lib/domain/backups/health.ts'
+import { describeBackoff } from '../../../lib/domain/backups/pause-backoff.ts'
+import { USER_CONTEXT_PATH, type UserContext } from '../../../lib/domain/server-api/user-context.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { continuationOf, noteIfInterrupted } from '../client/continuation.ts'
 import { listObjects, readObject, readObjectIfExists } from '../client/objects.ts'

@@ -2,11 +2,11 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { RestoreTest, type RestoreTestSettings } from '../../../crds/backup/restore-test.ts'
-import { isTestFinished, requestedSource, testedSources } from '../../../crds/backup/restore-test-history.ts'
 import { backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { durationOr } from '../../../crds/kind/duration.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, RESTORE_TESTS } from '../../../lib/client/resources.ts'
+import { isTestFinished, requestedSource, testedSources } from '../../../lib/domain/backups/restore-test-history.ts'
 import { continuationOf, noteIfInterrupted } from '../client/continuation.ts'
 import { readMachineInfo } from '../client/fleet-info.ts'
 import { readObject } from '../client/objects.ts'

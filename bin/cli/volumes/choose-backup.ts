@@ -1,6 +1,5 @@
 /** Chooses the backups of a restore. Pure. */
 
-import { findSetMember, setSources } from '../../../crds/backup/backup-set.ts'
 import {
   type BackupSource,
   backupTimeMs,
@@ -9,13 +8,14 @@ import {
   sourceOf,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
+import { findSetMember, setSources } from '../../../lib/domain/backups/backup-set.ts'
 import {
   type Choice,
   chooseDefault,
   describeRequiredChoice,
   describeSnapshot,
-} from '../../../lib/backups/default-backup.ts'
-import type { Copy } from '../../../lib/data-copies/copies.ts'
+} from '../../../lib/domain/backups/default-backup.ts'
+import type { Copy } from '../../../lib/domain/data-copies/copies.ts'
 
 type Backup = Readonly<VolumeBackup>
 

@@ -2,7 +2,7 @@
 
 import { type BackupSource, sourceKey, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
 import { DATA_COPIES, objectPath } from '../../../lib/client/resources.ts'
-import { type Copy, copiesOf } from '../../../lib/data-copies/copies.ts'
+import { type Copy, copiesOf } from '../../../lib/domain/data-copies/copies.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { hasFeature, requireFeature } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'

@@ -1,13 +1,13 @@
 /** Reads the repository's credentials from files and the environment, never from arguments, which `ps` would show. */
 import { readFile } from 'node:fs/promises'
-import { decodeText } from '../../../lib/encoding/text-encoding.ts'
 import {
   checkRepository,
   PROXY_VARIABLES,
   REST_VARIABLES,
   type Repository,
   S3_VARIABLES,
-} from '../../../lib/restic/repository.ts'
+} from '../../../lib/domain/restic/repository.ts'
+import { decodeText } from '../../../lib/encoding/text-encoding.ts'
 import type { CommandContext } from '../client/session.ts'
 import { describeFileError } from '../terminal/failure.ts'
 

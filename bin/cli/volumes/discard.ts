@@ -10,8 +10,8 @@ import {
   isDeletedUnused,
   isKept,
   ownerKey,
-} from '../../../lib/data-copies/copies.ts'
-import { mayDelete } from '../../../lib/data-copies/deletion.ts'
+} from '../../../lib/domain/data-copies/copies.ts'
+import { mayDelete } from '../../../lib/domain/data-copies/deletion.ts'
 import { noteIfInterrupted } from '../client/continuation.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'

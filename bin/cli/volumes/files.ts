@@ -1,8 +1,8 @@
 /** `flotilla volume files` and `delete-files`. */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import { checkClaimPath, FILES_SUBRESOURCE, type FileReport } from '../../../lib/agent-api/volume-files.ts'
 import { attach } from '../../../lib/client/exec.ts'
 import { CLAIMS, objectPath } from '../../../lib/client/resources.ts'
+import { checkClaimPath, FILES_SUBRESOURCE, type FileReport } from '../../../lib/domain/agent-api/volume-files.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { requireFeature } from '../client/fleet-info.ts'

@@ -1,7 +1,6 @@
 /** `flotilla volume list`. */
 
 import type { BackupRepository } from '../../../crds/backup/backup-repository.ts'
-import { describeEmptiness, findSuddenlyEmpty } from '../../../crds/backup/empty-backups.ts'
 import {
   type BackupSource,
   backupsOf,
@@ -12,7 +11,6 @@ import {
 } from '../../../crds/backup/volume-backup.ts'
 import { age } from '../../../crds/kind/age.ts'
 import type { PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
-import { offerNewerCopy } from '../../../lib/backups/restore-risks.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import {
   BACKUP_POLICIES,
@@ -25,7 +23,9 @@ import {
   VOLUME_BACKUPS,
   VOLUMES,
 } from '../../../lib/client/resources.ts'
-import { copiesOf, findCopyProblems, newestFirst, ownerKey } from '../../../lib/data-copies/copies.ts'
+import { describeEmptiness, findSuddenlyEmpty } from '../../../lib/domain/backups/empty-backups.ts'
+import { offerNewerCopy } from '../../../lib/domain/backups/restore-risks.ts'
+import { copiesOf, findCopyProblems, newestFirst, ownerKey } from '../../../lib/domain/data-copies/copies.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'

@@ -7,7 +7,7 @@ import {
   formatDeclareCommand,
   listSiblingClaims,
 } from '../../../crds/kubernetes/replicated-claims.ts'
-import { copiesOf, findCopyProblems } from '../../../lib/data-copies/copies.ts'
+import { copiesOf, findCopyProblems } from '../../../lib/domain/data-copies/copies.ts'
 import type { Decision, Inventory } from './recovery-types.ts'
 
 const keyOf = ({ metadata }: PersistentVolumeClaim): string => sourceKey(sourceFor(metadata))

@@ -1,6 +1,5 @@
 /** Decides from the records of copies which volumes have lost their data, and where their backups go. Pure. */
-import { isDump } from '../../../crds/backup/empty-backups.ts'
-import { stateDirectories } from '../../../crds/backup/state-directories.ts'
+
 import {
   type BackupSource,
   backupTimeMs,
@@ -15,8 +14,15 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
 import { isGlobal, parentName } from '../../../crds/unit/unit-set.ts'
-import { isDiskNewer, isOfLineage, wasRestoredFrom } from '../../../lib/backups/copy-backups.ts'
-import { chooseDefault, describeRequiredChoice, findLoss, wasRequested } from '../../../lib/backups/default-backup.ts'
+import { isDiskNewer, isOfLineage, wasRestoredFrom } from '../../../lib/domain/backups/copy-backups.ts'
+import {
+  chooseDefault,
+  describeRequiredChoice,
+  findLoss,
+  wasRequested,
+} from '../../../lib/domain/backups/default-backup.ts'
+import { isDump } from '../../../lib/domain/backups/empty-backups.ts'
+import { stateDirectories } from '../../../lib/domain/backups/state-directories.ts'
 import {
   type Copy,
   copiesOf,
@@ -26,9 +32,9 @@ import {
   isAvailable,
   isDiskAbsent,
   isLost,
-} from '../../../lib/data-copies/copies.ts'
-import { describeNewerCopy, describeProblem, describeUnreadyMachine } from '../../../lib/data-copies/messages.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+} from '../../../lib/domain/data-copies/copies.ts'
+import { describeNewerCopy, describeProblem, describeUnreadyMachine } from '../../../lib/domain/data-copies/messages.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { spareReplicas } from './lost-replicas.ts'
 import type { Decision, Inventory } from './recovery-types.ts'
 

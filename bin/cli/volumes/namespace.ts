@@ -1,8 +1,8 @@
 /** Provides the namespace that receives a volume's data. A deleted one returns as with `flotilla undo`. */
 
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { type History, REVISIONS, UNDO, type UndoRequest, type UndoResult } from '../../../lib/client/history.ts'
 import { collectionPath, NAMESPACES, objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
-import { type History, REVISIONS, UNDO, type UndoRequest, type UndoResult } from '../../../lib/history/api.ts'
 import { readObject } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'

@@ -17,9 +17,9 @@ import {
   isKept,
   ownerKey,
   wasReplacedUnreachable,
-} from '../../../lib/data-copies/copies.ts'
-import { mayDelete } from '../../../lib/data-copies/deletion.ts'
-import { findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
+} from '../../../lib/domain/data-copies/copies.ts'
+import { mayDelete } from '../../../lib/domain/data-copies/deletion.ts'
+import { findRevertObstacle, isReportedLoss } from '../../../lib/domain/data-copies/revert.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'

@@ -16,7 +16,7 @@ import {
   REPOSITORY_PATH,
   type Repository,
   withScratchDirectory,
-} from '../../../lib/restic/repository.ts'
+} from '../../../lib/domain/restic/repository.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { explainOldServer } from '../client/fleet-info.ts'
 import { listObjects, patchWithRetry, readObject, readObjectIfExists } from '../client/objects.ts'

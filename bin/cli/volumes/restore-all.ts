@@ -15,9 +15,9 @@ import {
   UNITS,
   VOLUME_BACKUPS,
 } from '../../../lib/client/resources.ts'
-import { type Copy, type CopyProblem, findCopyProblems, ownerKey } from '../../../lib/data-copies/copies.ts'
-import { describeProblem } from '../../../lib/data-copies/messages.ts'
-import { NOT_ENABLED } from '../../../lib/restic/repository.ts'
+import { type Copy, type CopyProblem, findCopyProblems, ownerKey } from '../../../lib/domain/data-copies/copies.ts'
+import { describeProblem } from '../../../lib/domain/data-copies/messages.ts'
+import { NOT_ENABLED } from '../../../lib/domain/restic/repository.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'

@@ -1,7 +1,6 @@
 /** `flotilla volume restore`. */
 
 import { REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
-import { isDump } from '../../../crds/backup/empty-backups.ts'
 import {
   findReceiverName,
   isBackupOf,
@@ -13,11 +12,12 @@ import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { retry } from '../../../lib/async/retry.ts'
-import type { Choice } from '../../../lib/backups/default-backup.ts'
-import { listCaptureRisks } from '../../../lib/backups/restore-risks.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { CLAIMS, SECRETS, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
-import { DUMP_FILE } from '../../../lib/restic/snapshots.ts'
+import type { Choice } from '../../../lib/domain/backups/default-backup.ts'
+import { isDump } from '../../../lib/domain/backups/empty-backups.ts'
+import { listCaptureRisks } from '../../../lib/domain/backups/restore-risks.ts'
+import { DUMP_FILE } from '../../../lib/domain/restic/snapshots.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import { hasPermission, permissionFor } from '../client/permissions.ts'

@@ -2,7 +2,7 @@
 
 import { type BackupSource, completedBackups, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import { offerNewerCopy } from '../../../lib/backups/restore-risks.ts'
+import { offerNewerCopy } from '../../../lib/domain/backups/restore-risks.ts'
 import {
   type Copy,
   findCurrent,
@@ -10,9 +10,9 @@ import {
   isAvailable,
   isDisowned,
   isKept,
-} from '../../../lib/data-copies/copies.ts'
-import { nameLastEvent } from '../../../lib/data-copies/messages.ts'
-import { buildRevertSpec, findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
+} from '../../../lib/domain/data-copies/copies.ts'
+import { nameLastEvent } from '../../../lib/domain/data-copies/messages.ts'
+import { buildRevertSpec, findRevertObstacle, isReportedLoss } from '../../../lib/domain/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { listBackups, resolveSource } from './backups.ts'

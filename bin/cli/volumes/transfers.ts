@@ -1,7 +1,6 @@
 /** Creates VolumeTransfers and reports their progress. A transfer continues after Ctrl-C. */
 
 import { randomUUID } from 'node:crypto'
-import { ACCEPT_EMPTY } from '../../../crds/backup/empty-backups.ts'
 import { type BackupSource, backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import {
   isFinished,
@@ -14,6 +13,7 @@ import {
   wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
 import { collectionPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import { ACCEPT_EMPTY } from '../../../lib/domain/backups/empty-backups.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { continuationOf, noteIfInterrupted } from '../client/continuation.ts'

@@ -3,7 +3,6 @@ import { haveSameTemplate, isReplicaBackup, listCoveredNames } from '../../../cr
 import type { BackupSource, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import type { PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import { describeRestoredToo, listBoundNames } from '../../../lib/backups/unnamed-claims.ts'
 import {
   CLAIMS,
   DATA_COPIES,
@@ -12,10 +11,16 @@ import {
   TRANSFERS,
   WORKLOAD_TYPES,
 } from '../../../lib/client/resources.ts'
-import { listReleasedCopies, listSwitchedWith } from '../../../lib/data-copies/contemporaries.ts'
-import type { Copy } from '../../../lib/data-copies/copies.ts'
-import { type ClaimScope, findClaimGroup, findClaimUsers, type Workload } from '../../../lib/workloads/claim-groups.ts'
-import { listClaimsWrittenBy } from '../../../lib/workloads/writable-claims.ts'
+import { describeRestoredToo, listBoundNames } from '../../../lib/domain/backups/unnamed-claims.ts'
+import { listReleasedCopies, listSwitchedWith } from '../../../lib/domain/data-copies/contemporaries.ts'
+import type { Copy } from '../../../lib/domain/data-copies/copies.ts'
+import {
+  type ClaimScope,
+  findClaimGroup,
+  findClaimUsers,
+  type Workload,
+} from '../../../lib/domain/workloads/claim-groups.ts'
+import { listClaimsWrittenBy } from '../../../lib/domain/workloads/writable-claims.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import type { Session } from '../client/session.ts'
 import { askToContinue } from '../terminal/confirm.ts'

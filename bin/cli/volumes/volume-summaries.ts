@@ -2,8 +2,6 @@
 import { type BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import type { BackupRepository } from '../../../crds/backup/backup-repository.ts'
 import type { RestoreTest } from '../../../crds/backup/restore-test.ts'
-import { lastTestSuccessTime } from '../../../crds/backup/restore-test-history.ts'
-import { stateDirectories } from '../../../crds/backup/state-directories.ts'
 import {
   type BackupSource,
   completedBackups,
@@ -16,8 +14,16 @@ import type { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kube
 import type { CopyStatus } from '../../../crds/machine/data-copy.ts'
 import { directoryMachine, usedBytes } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { judgeBackups } from '../../../lib/backups/health.ts'
-import { type Copy, copiesOf, expiryTime, findCopyProblems, findCurrent } from '../../../lib/data-copies/copies.ts'
+import { judgeBackups } from '../../../lib/domain/backups/health.ts'
+import { lastTestSuccessTime } from '../../../lib/domain/backups/restore-test-history.ts'
+import { stateDirectories } from '../../../lib/domain/backups/state-directories.ts'
+import {
+  type Copy,
+  copiesOf,
+  expiryTime,
+  findCopyProblems,
+  findCurrent,
+} from '../../../lib/domain/data-copies/copies.ts'
 
 /** A list is empty if the user may not read it. */
 export interface VolumeFacts {

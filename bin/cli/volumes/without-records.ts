@@ -6,7 +6,7 @@ import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { affects, hasReplacedData, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { objectPath, PODS, type ResourceType, TRANSFERS, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
-import { findClaimGroup, type Workload } from '../../../lib/workloads/claim-groups.ts'
+import { findClaimGroup, type Workload } from '../../../lib/domain/workloads/claim-groups.ts'
 import type { Session } from '../client/session.ts'
 import { list } from './backups.ts'
 import type { TransferRequest } from './transfers.ts'

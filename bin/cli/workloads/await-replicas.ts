@@ -1,6 +1,7 @@
 /** Waits for replicas that were restarted, or have moved to another machine. */
+
+import { describeUnavailable, type Replica, STABLE_MS } from '../../../lib/domain/workloads/volume-replicas.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { describeUnavailable, type Replica, STABLE_MS } from '../../../lib/workloads/volume-replicas.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'

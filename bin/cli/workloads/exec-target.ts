@@ -2,8 +2,8 @@
 
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
-import { isReady } from '../../../lib/workloads/pod-state.ts'
-import { isCountedAsActive } from '../../../lib/workloads/replacement.ts'
+import { isReady } from '../../../lib/domain/workloads/pod-state.ts'
+import { isCountedAsActive } from '../../../lib/domain/workloads/replacement.ts'
 import { readObject } from '../client/objects.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import { type Client, isSameType, readMembers } from './members.ts'

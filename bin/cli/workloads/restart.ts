@@ -12,12 +12,13 @@ import {
   objectPath,
   PODS,
   REPLICA_SETS,
+  type ResourceType,
   STATEFUL_SETS,
   UNITS,
 } from '../../../lib/client/resources.ts'
+import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
+import { isCountedAsActive } from '../../../lib/domain/workloads/replacement.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
-import { isCountedAsActive } from '../../../lib/workloads/replacement.ts'
 import { readObject } from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import { formatReference, parseReference, type Reference, resolveKindWord } from '../client/reference.ts'
@@ -44,7 +45,7 @@ interface WorkloadSpec {
 export const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt'
 /** The kinds that replace a deleted pod. */
 const POD_OWNERS = [REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS]
-const RESTARTABLE = [UNITS, PODS, DEPLOYMENTS, ...POD_OWNERS]
+const RESTARTABLE: readonly ResourceType[] = [UNITS, PODS, DEPLOYMENTS, ...POD_OWNERS]
 /** Long enough to catch a program that fails immediately. */
 const STABLE_MS = 2_000
 const POLL_MS = 500

@@ -1,6 +1,6 @@
 /** Fetches the CA and the etcd endpoints that a server needs to join the control plane. */
 import * as z from 'zod'
-import { CONTROL_PLANE_PATH, type ControlPlaneCredentials } from '../../../lib/server-api/control-plane.ts'
+import { CONTROL_PLANE_PATH, type ControlPlaneCredentials } from '../../../lib/domain/server-api/control-plane.ts'
 import { describeFailure, openApi } from '../../cli/client/api.ts'
 
 const Credentials = z.object({

@@ -4,7 +4,7 @@ import type { IncomingMessage } from 'node:http'
 // biome-ignore lint/style/noRestrictedImports: reads the certificate chain from the socket
 import { request } from 'node:https'
 import type { TLSSocket } from 'node:tls'
-import type { JoinCredentials } from '../../../lib/join/credentials.ts'
+import type { JoinCredentials } from '../../../lib/domain/join/credentials.ts'
 import { selectPinnedCas } from '../../../lib/pki/certificates.ts'
 import { DeadlineError, withDeadline } from '../../../lib/time/deadline.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../../../lib/time/timeouts.ts'

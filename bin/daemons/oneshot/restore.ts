@@ -18,8 +18,8 @@ import {
   type VerifiedSnapshot,
   verifySnapshot,
 } from '../../../api-server/store/snapshot/file.ts'
+import { withScratchDirectory } from '../../../lib/domain/restic/repository.ts'
 import { DATA_DIR, isInstalled } from '../../../lib/os/installation.ts'
-import { withScratchDirectory } from '../../../lib/restic/repository.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { type RepositoryFlags, readRepositoryFlags } from '../../cli/volumes/credentials.ts'
 import { type EtcdFlags, resolveEtcdFlags } from '../etcd-flags.ts'

@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
-import { BOOTSTRAP_PORT, parseAddress, parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
+import { BOOTSTRAP_PORT, parseAddress, parseBootstrapUrl } from '../../../lib/domain/join/bootstrap-url.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
 import { hideInProcessList } from '../../../lib/os/process-list.ts'
 import { type CommandContext, runLocalCommand, withExamples } from '../../cli/client/session.ts'

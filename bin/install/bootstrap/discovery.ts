@@ -4,8 +4,8 @@
  */
 import { createHmac } from 'node:crypto'
 import * as z from 'zod'
+import { type BootstrapUrl, deriveKey, MAX_PEERS } from '../../../lib/domain/join/bootstrap-url.ts'
 import { type HttpOptions, httpRequest } from '../../../lib/http/request.ts'
-import { type BootstrapUrl, deriveKey, MAX_PEERS } from '../../../lib/join/bootstrap-url.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { type Endpoint, parseEndpoints } from '../../cli/etcd-v2/endpoints.ts'
 

@@ -6,7 +6,7 @@
  * only the proposer's own ballot releases it; no timeout does. Two committed proposals therefore share no host.
  */
 import * as z from 'zod'
-import { MAX_PEERS } from '../../../lib/join/bootstrap-url.ts'
+import { MAX_PEERS } from '../../../lib/domain/join/bootstrap-url.ts'
 
 /** `id` is the hash of the host's TLS key, and `address` is `HOST:PORT` of its bootstrap listener. */
 const Peer = z.object({ id: z.string().max(100), address: z.string().max(300) })

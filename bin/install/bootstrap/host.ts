@@ -1,8 +1,8 @@
 /** The context that all steps of a bootstrap share. */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
-import { hasExpired } from '../../../crds/access/bootstrap-token.ts'
-import type { Address, BootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
+import { hasExpired } from '../../../lib/domain/access/bootstrap-token.ts'
+import type { Address, BootstrapUrl } from '../../../lib/domain/join/bootstrap-url.ts'
 import { findExternalAddress } from '../../../lib/os/external-address.ts'
 import type { Identity } from './channel.ts'
 import type { Peer } from './election.ts'

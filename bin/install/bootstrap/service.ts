@@ -1,6 +1,6 @@
 /** Starts flotilla-bootstrap.service and follows its progress, for cloud-configs and `flotilla join`. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { formatBootstrapUrl, parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
+import { formatBootstrapUrl, parseBootstrapUrl } from '../../../lib/domain/join/bootstrap-url.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
 import { type InstallContext, installBootstrap, type Settings } from '../install.ts'
 import {

@@ -1,6 +1,8 @@
 /** What a server does for the other hosts through its own API: it describes the fleet and manages their tokens. */
 import { createHash, X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import {
   hasExpired,
   MACHINE_BOOTSTRAPPERS_GROUP,
@@ -10,10 +12,8 @@ import {
   TOKEN_NAMESPACE,
   tokenSecret,
   tokenSecretName,
-} from '../../../crds/access/bootstrap-token.ts'
-import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import type { BootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
+} from '../../../lib/domain/access/bootstrap-token.ts'
+import type { BootstrapUrl } from '../../../lib/domain/join/bootstrap-url.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
 import { type Api, openPinnedApi } from '../../cli/client/api.ts'
 import type { Peer } from './election.ts'

@@ -1,6 +1,6 @@
 /** One pass of the election: find the hosts, read their ballots, and store this host's next one. */
 import { checkEtcd, findEtcdBinary } from '../../../api-server/managed-etcd/binary.ts'
-import { BOOTSTRAP_PORT, formatAddress, MAX_PEERS } from '../../../lib/join/bootstrap-url.ts'
+import { BOOTSTRAP_PORT, formatAddress, MAX_PEERS } from '../../../lib/domain/join/bootstrap-url.ts'
 import { discover, type Listing } from './discovery.ts'
 import { candidatesOf, type Election, planVote, quorumOf } from './election.ts'
 import { chooseOwnAddress, type Host, requireUnexpired } from './host.ts'

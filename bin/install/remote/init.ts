@@ -1,9 +1,9 @@
 /** `flotilla machine init`: creates a fleet with secure defaults, or completes one that it has begun. */
 
-import { areLegacyClientsDenied, hasSecureDefaults } from '../../../crds/access/fleet-settings.ts'
 import { overlap, parseRange } from '../../../crds/subnet/ipv4-range.ts'
 import { DEFAULT_SERVICE_RANGE } from '../../../crds/subnet/service-range.ts'
-import { DEFAULT_LEASE_LENGTH } from '../../../crds/subnet/subnet-network.ts'
+import { areLegacyClientsDenied, hasSecureDefaults } from '../../../lib/domain/access/fleet-settings.ts'
+import { DEFAULT_LEASE_LENGTH } from '../../../lib/domain/network/subnet-network.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 import type { Candidate } from './candidate.ts'

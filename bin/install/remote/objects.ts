@@ -1,12 +1,13 @@
 /** Reads a fleet's objects through `flotilla get`, which may run on a host if the API is not reachable from here. */
-import { SETTINGS_NAMESPACE, type SettingsNamespace } from '../../../crds/access/fleet-settings.ts'
+
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import type { EndpointSlice, Lease, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { publishedServiceRange } from '../../../crds/subnet/service-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
-import { readSubnets, type SubnetAnalysis } from '../../../crds/subnet/subnet-network.ts'
-import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
+import { SETTINGS_NAMESPACE, type SettingsNamespace } from '../../../lib/domain/access/fleet-settings.ts'
+import { readSubnets, type SubnetAnalysis } from '../../../lib/domain/network/subnet-network.ts'
+import type { MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
 import type { RunFlotilla } from './fleet.ts'
 
 export function readSettings(flotilla: RunFlotilla): Promise<SettingsNamespace> {

@@ -1,7 +1,7 @@
 /** Builds the shell programs that run on a host, and reads their results. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { installationRoot } from '../../../lib/os/installation.ts'
+import { shippedFiles } from '../../../lib/os/installation.ts'
 import { shellCommand } from '../../../lib/os/shell-quoting.ts'
 
 type ScriptName =
@@ -24,7 +24,7 @@ type ScriptName =
   | 'enable-auto-updates'
   | 'probe-pod-network'
 
-/** The text of a script in manifests/install/remote, with `args` as its positional parameters. */
+/** The text of a script in bin/install/files/remote, with `args` as its positional parameters. */
 export function loadScript(name: ScriptName, args: readonly string[] = []): string {
   return `${shellCommand(['set', '--', ...args])}\n${readProgram(`${name}.sh`)}`
 }
@@ -35,7 +35,7 @@ export function networkCommand(operation: 'sockets' | 'source' | 'answer' | 'sen
 }
 
 function readProgram(file: string): string {
-  return readFileSync(join(installationRoot(), 'manifests/install/remote', file), 'utf8')
+  return readFileSync(join(shippedFiles('install'), 'remote', file), 'utf8')
 }
 
 /** A command that changes the host, and must not overlap with a step of an earlier run. */

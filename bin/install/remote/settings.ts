@@ -1,6 +1,6 @@
 /** Combines the options of `machine init` and `machine add` with the settings of the fleet. Changes nothing. */
-import { hasSecureDefaults } from '../../../crds/access/fleet-settings.ts'
-import { tunnelPort } from '../../../crds/subnet/backend.ts'
+import { hasSecureDefaults } from '../../../lib/domain/access/fleet-settings.ts'
+import { tunnelPort } from '../../../lib/domain/network/backend.ts'
 import { inspectDocker } from '../live-restore/enable.ts'
 import { planLiveRestore } from '../live-restore/plan.ts'
 import type { Candidate, Survey } from './candidate.ts'

@@ -3,8 +3,8 @@
  * none, and joins the hosts. Nothing records progress, so a second run performs the steps that are still missing.
  */
 
-import { hasSecureDefaults } from '../../../crds/access/fleet-settings.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
+import { hasSecureDefaults } from '../../../lib/domain/access/fleet-settings.ts'
 import { shellCommand } from '../../../lib/os/shell-quoting.ts'
 import { printable } from '../../cli/terminal/output.ts'
 import { step } from '../../cli/terminal/progress.ts'

@@ -1,7 +1,7 @@
 /** The steps that change a host. Each runs the commands that an administrator would run, and is safe to repeat. */
 
 import { isIPv4 } from 'node:net'
-import { parseJoinCredentials } from '../../../lib/join/credentials.ts'
+import { parseJoinCredentials } from '../../../lib/domain/join/credentials.ts'
 import type { DebianPackage } from '../../../lib/os/debian-package.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { printable } from '../../cli/terminal/output.ts'

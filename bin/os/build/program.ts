@@ -25,6 +25,7 @@ export async function installProgram(tree: string, source: ProgramSource, work: 
   const lib = source.kind === 'installed' ? source.path : await unpack(source, work, context)
   await runTool(['cp', '-rTL', '--preserve=mode,timestamps', lib, join(tree, LIB)], context)
   await symlink('../lib/flotilla/flotilla', join(tree, 'usr/bin/flotilla'))
+  // The packages of all releases have this directory.
   const units = join(lib, 'manifests/install')
   for (const name of await readdir(units))
     if (name.endsWith('.service')) await cp(join(units, name), join(tree, 'usr/lib/systemd/system', name))

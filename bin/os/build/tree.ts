@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
-import { installationRoot, KEYRING } from '../../../lib/os/installation.ts'
+import { KEYRING, shippedFiles } from '../../../lib/os/installation.ts'
 import { KERNEL_ARGS_FILE, kernelArgsFile } from '../host/grub-menu.ts'
 import { initHost } from '../host/init.ts'
 import { runAsRoot, type ToolContext } from '../tools.ts'
@@ -109,7 +109,7 @@ export async function configureTree(tree: string, { version, config, authority }
 }
 
 async function copyOsFiles(tree: string): Promise<void> {
-  const source = join(installationRoot(), 'manifests/os')
+  const source = shippedFiles('os')
   for (const entry of await readdir(source, { recursive: true, withFileTypes: true })) {
     if (!entry.isFile()) continue
     const path = join(entry.parentPath, entry.name)

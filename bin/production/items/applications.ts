@@ -2,10 +2,10 @@
 
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { isParent, parentUid } from '../../../crds/unit/unit-set.ts'
-import { formatRef, type ObjectRef } from '../../../lib/diagnosis/report.ts'
+import { formatRef, type ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
+import { budgetSelects } from '../../../lib/domain/workloads/disruption.ts'
+import { mayLeaveState } from '../../../lib/domain/workloads/unit-failover.ts'
 import { shellWord } from '../../../lib/os/shell-quoting.ts'
-import { budgetSelects } from '../../../lib/workloads/disruption.ts'
-import { mayLeaveState } from '../../../lib/workloads/unit-failover.ts'
 import { APPLICATION_FACTS, type Application, type ApplicationFacts, listApplications } from '../applications.ts'
 import { suggestReplication } from '../databases.ts'
 import type { Facts } from '../facts.ts'

@@ -1,10 +1,15 @@
 /** The items about surviving the loss of a host. */
-import { CONTROL_PLANE, formatRef } from '../../../lib/diagnosis/report.ts'
-import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
-import { countTolerableFailures, displayName, findHostMachines, isVoter } from '../../../lib/server-api/membership.ts'
+import { CONTROL_PLANE, formatRef } from '../../../lib/domain/diagnosis/report.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import type { MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
+import {
+  countTolerableFailures,
+  displayName,
+  findHostMachines,
+  isVoter,
+} from '../../../lib/domain/server-api/membership.ts'
+import type { Impact } from '../../../lib/domain/workloads/simulation.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import type { Impact } from '../../../lib/workloads/simulation.ts'
 import { APPLICATION_FACTS, type Application, listApplications } from '../applications.ts'
 import type { Facts } from '../facts.ts'
 import { ADD_MACHINE_COMMAND, about, defineItem, type Finding, failed, type Item, unknown } from '../item.ts'

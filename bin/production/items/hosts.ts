@@ -5,7 +5,7 @@ import {
   publishedServiceRange,
   SERVICE_RANGE_OVERLAP,
 } from '../../../crds/subnet/service-range.ts'
-import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
+import { readSubnets } from '../../../lib/domain/network/subnet-network.ts'
 // biome-ignore lint/correctness/useImportExtensions: the rule expects the extension of the declaration file
 import { findSupportProblem } from '../../../lib/os/node-support.mjs'
 import type { Facts } from '../facts.ts'

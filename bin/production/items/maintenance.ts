@@ -1,9 +1,9 @@
 /** The items about updates and monitoring. */
 import type { UpdatePolicy } from '../../../crds/index.ts'
 import { type NotificationReceiver, urlSecretOf } from '../../../crds/notification/receiver.ts'
-import { strategyOf } from '../../../crds/update-policy/reboot-locks.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { assignMachines } from '../../../lib/update/reboot-membership.ts'
+import { strategyOf } from '../../../lib/domain/update/reboot-locks.ts'
+import { assignMachines } from '../../../lib/domain/update/reboot-membership.ts'
 import { about, defineItem, exempt, type Finding, failed, type Item, unknown } from '../item.ts'
 import type { CommandPart } from '../remedies.ts'
 import { HOST_FACTS, judgeHosts, usesSystemImages } from './hosts.ts'

@@ -1,12 +1,12 @@
 /** Publishes and removes the TXT records of DNS-01 challenges. Imported on first use. */
 
 import { getServers } from 'node:dns'
-import { challengeName, checkNamespace, findZone, type Zone } from '../../../lib/acme/zones.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { query } from '../../../lib/dns/exchange.ts'
-import { openProvider } from '../../../lib/dns/open.ts'
-import type { Provider } from '../../../lib/dns/provider.ts'
+import { challengeName, checkNamespace, findZone, type Zone } from '../../../lib/domain/acme/zones.ts'
+import { query } from '../../../lib/domain/dns/exchange.ts'
+import { openProvider } from '../../../lib/domain/dns/open.ts'
+import type { Provider } from '../../../lib/domain/dns/provider.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { readCredential } from '../account.ts'
 import type { Pending, TxtRecord } from '../pending.ts'

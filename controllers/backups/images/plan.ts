@@ -1,9 +1,9 @@
 /** Decides which loaded images to upload to the repository, and which to restore from it. Pure. */
 import { currentImageStatus, type LoadedImage } from '../../../crds/image/loaded-image.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { canReceiveCopy, canSendImage, selectBuild } from '../../../lib/images/holders.ts'
-import { findImageSnapshot } from '../../../lib/restic/images.ts'
-import type { Snapshot } from '../../../lib/restic/snapshots.ts'
+import { canReceiveCopy, canSendImage, selectBuild } from '../../../lib/domain/images/holders.ts'
+import { findImageSnapshot } from '../../../lib/domain/restic/images.ts'
+import type { Snapshot } from '../../../lib/domain/restic/snapshots.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 
 type Image = Readonly<LoadedImage>

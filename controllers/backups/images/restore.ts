@@ -1,14 +1,19 @@
 /** Streams an image from the repository to one machine, from which the others copy it. */
 import type { Readable } from 'node:stream'
 import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
-import { attachImageSession, IMAGE_LOAD_PATH, RECORDED_LOAD, RESEND_ARCHIVE } from '../../../lib/agent-api/images.ts'
 import { waitFor } from '../../../lib/async/wait-for.ts'
 import { captureOutput } from '../../../lib/client/exec.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
-import { canSendImage } from '../../../lib/images/holders.ts'
-import { type ArchiveSource, transferImage } from '../../../lib/images/transfer.ts'
-import { IMAGE_FILE } from '../../../lib/restic/images.ts'
-import { restic } from '../../../lib/restic/run.ts'
+import {
+  attachImageSession,
+  IMAGE_LOAD_PATH,
+  RECORDED_LOAD,
+  RESEND_ARCHIVE,
+} from '../../../lib/domain/agent-api/images.ts'
+import { canSendImage } from '../../../lib/domain/images/holders.ts'
+import { type ArchiveSource, transferImage } from '../../../lib/domain/images/transfer.ts'
+import { IMAGE_FILE } from '../../../lib/domain/restic/images.ts'
+import { restic } from '../../../lib/domain/restic/run.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { Session } from '../repository/context.ts'

@@ -12,8 +12,8 @@ import {
   parseSourceKey,
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import { decodeTag, FIRST_PASS, SERVER_SOURCE, type Snapshot } from '../../../lib/restic/snapshots.ts'
-import { SnapshotConfirmation, Verdict } from '../../../lib/restic/verdicts.ts'
+import { decodeTag, FIRST_PASS, SERVER_SOURCE, type Snapshot } from '../../../lib/domain/restic/snapshots.ts'
+import { SnapshotConfirmation, Verdict } from '../../../lib/domain/restic/verdicts.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 
 type Backup = Readonly<VolumeBackup>

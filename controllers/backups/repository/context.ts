@@ -12,8 +12,8 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
-import type { Repository } from '../../../lib/restic/repository.ts'
-import { listSnapshots } from '../../../lib/restic/snapshots.ts'
+import type { Repository } from '../../../lib/domain/restic/repository.ts'
+import { listSnapshots } from '../../../lib/domain/restic/snapshots.ts'
 import { buildCatalog, type Catalog } from './catalog.ts'
 
 export interface RepositoryDeps {

@@ -5,7 +5,6 @@
 
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { isFinished } from '../../../crds/backup/volume-backup.ts'
-import { nextRunMs } from '../../../lib/backups/schedule.ts'
 import { distinctChanges } from '../../../lib/client/informer.ts'
 import {
   type Controller,
@@ -16,7 +15,8 @@ import {
 } from '../../../lib/controller/controller.ts'
 import { LeaderPausedError } from '../../../lib/controller/leader-gate.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
-import { loadRepository } from '../../../lib/restic/repository.ts'
+import { nextRunMs } from '../../../lib/domain/backups/schedule.ts'
+import { loadRepository } from '../../../lib/domain/restic/repository.ts'
 import { createImageBackups } from '../images/index.ts'
 import { createCache } from './cache.ts'
 import type { Catalog } from './catalog.ts'

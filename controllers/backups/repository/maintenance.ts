@@ -1,10 +1,10 @@
 /** The tasks that write to the repository: storing verdicts, deleting expired snapshots, freeing space and verifying. */
 
 import { BackupRepository, findDamage, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
-import { findExpiredImages } from '../../../lib/restic/images.ts'
-import { recordTask } from '../../../lib/restic/repository.ts'
-import { ResticError, restic } from '../../../lib/restic/run.ts'
-import { saveVerdict } from '../../../lib/restic/verdicts.ts'
+import { findExpiredImages } from '../../../lib/domain/restic/images.ts'
+import { recordTask } from '../../../lib/domain/restic/repository.ts'
+import { ResticError, restic } from '../../../lib/domain/restic/run.ts'
+import { saveVerdict } from '../../../lib/domain/restic/verdicts.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import type { Catalog } from './catalog.ts'
 import { observe, patchRepositoryStatus, type Session } from './context.ts'

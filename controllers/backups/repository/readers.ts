@@ -1,10 +1,10 @@
 /** Restores and restore tests take no lock in the repository, so deletions have to yield to them. */
 import { RestoreTest } from '../../../crds/backup/restore-test.ts'
-import { isTestFinished } from '../../../crds/backup/restore-test-history.ts'
 import { isFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { createInformer, distinctChanges } from '../../../lib/client/informer.ts'
 import type { Source } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { isTestFinished } from '../../../lib/domain/backups/restore-test-history.ts'
 import type { RepositoryDeps } from './context.ts'
 
 export interface Readers extends Runnable {

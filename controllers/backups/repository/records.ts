@@ -8,8 +8,8 @@ import {
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { parseResult } from '../../../lib/restic/output.ts'
-import { restic } from '../../../lib/restic/run.ts'
+import { parseResult } from '../../../lib/domain/restic/output.ts'
+import { restic } from '../../../lib/domain/restic/run.ts'
 import type { Catalog } from './catalog.ts'
 import { type Observation, observe, type Session } from './context.ts'
 

@@ -1,8 +1,8 @@
 /** Verifies the repository's structure and one part of its data, so that successive runs read all data. */
 import { type BackupRepository, findDamage } from '../../../crds/backup/backup-repository.ts'
-import { nextRunMs } from '../../../lib/backups/schedule.ts'
-import { redact } from '../../../lib/restic/repository.ts'
-import { restic } from '../../../lib/restic/run.ts'
+import { nextRunMs } from '../../../lib/domain/backups/schedule.ts'
+import { redact } from '../../../lib/domain/restic/repository.ts'
+import { restic } from '../../../lib/domain/restic/run.ts'
 import type { Session } from './context.ts'
 
 const OUTAGE_RETRY_MS = 3_600_000

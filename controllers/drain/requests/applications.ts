@@ -1,7 +1,7 @@
 /** Finds the data that must leave a machine. Volumes are named by `sourceKey`. Pure. */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { DrainRequest } from '../../../crds/machine/drain-fields.ts'
-import { findStatefulGroups } from '../../../lib/data-copies/movable.ts'
+import { findStatefulGroups } from '../../../lib/domain/data-copies/movable.ts'
 import type { Observed } from './steps.ts'
 
 /** Sorted. Omits ephemeral claims, which are deleted with their pod. */

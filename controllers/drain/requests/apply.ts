@@ -4,14 +4,14 @@ import { backupNamePrefix, parseSourceKey } from '../../../crds/backup/volume-ba
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import { isDraining, withDrain, withoutDrain } from '../../../crds/machine/drain.ts'
-import { isMovingVolumes, REQUESTED_BY, requestKey, requestStatus } from '../../../crds/machine/drain-request.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { SOLE_REQUEST, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../../lib/client/client.ts'
 import type { Requests } from '../../../lib/client/transport.ts'
 import type { ControllerDeps } from '../../../lib/controller/controller.ts'
-import { deleteMember } from '../../../lib/server-api/member-requests.ts'
+import { isMovingVolumes, REQUESTED_BY, requestKey, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
+import { deleteMember } from '../../../lib/domain/server-api/member-requests.ts'
 import { type Action, fail, type Progress } from './steps.ts'
 
 /** Lease annotation: the UID of a Machine that is being deleted. The Lease is deleted once that Machine is gone. */

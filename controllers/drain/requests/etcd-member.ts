@@ -1,8 +1,13 @@
 /** The steps that remove the etcd member of a machine that is also a server. Pure. */
 import type { DrainRequest } from '../../../crds/machine/drain-fields.ts'
-import { requestStatus } from '../../../crds/machine/drain-request.ts'
-import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
-import { checkMemberRemoval, checkServerRemoval, displayName, isVoter } from '../../../lib/server-api/membership.ts'
+import { requestStatus } from '../../../lib/domain/machines/drain-request.ts'
+import type { MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
+import {
+  checkMemberRemoval,
+  checkServerRemoval,
+  displayName,
+  isVoter,
+} from '../../../lib/domain/server-api/membership.ts'
 import { isMarkedUnknown } from '../../machine-lifecycle/plan.ts'
 import { fail, type Incomplete, type Observed } from './steps.ts'
 

@@ -9,13 +9,6 @@ import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../../crds/machine/data-copy.ts'
-import {
-  activeRequest,
-  hasActiveRequest,
-  isMovingVolumes,
-  REQUESTED_BY,
-  requestKey,
-} from '../../../crds/machine/drain-request.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import { isFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
@@ -24,9 +17,16 @@ import type { ApiClient } from '../../../lib/client/client.ts'
 import { filterSubscription, type Informer } from '../../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
-import { homeOfUnit } from '../../../lib/data-copies/movable.ts'
-import { readMembers } from '../../../lib/server-api/member-requests.ts'
-import { machineOfPod } from '../../../lib/workloads/pod-state.ts'
+import { homeOfUnit } from '../../../lib/domain/data-copies/movable.ts'
+import {
+  activeRequest,
+  hasActiveRequest,
+  isMovingVolumes,
+  REQUESTED_BY,
+  requestKey,
+} from '../../../lib/domain/machines/drain-request.ts'
+import { readMembers } from '../../../lib/domain/server-api/member-requests.ts'
+import { machineOfPod } from '../../../lib/domain/workloads/pod-state.ts'
 import { findDnsWait } from '../../dns-names/departure.ts'
 import type { VolumeTransfersOptions } from '../../volume-transfer/index.ts'
 import { apply, REMOVED_MACHINE } from './apply.ts'

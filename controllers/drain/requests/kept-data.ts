@@ -1,16 +1,20 @@
 /** Fails a request that was to move a machine's data, if a copy that no move takes along would stay there. Pure. */
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { DrainRequest } from '../../../crds/machine/drain-fields.ts'
-import { requestStatus } from '../../../crds/machine/drain-request.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
-import { type Copy, findCurrent, ownerKey } from '../../../lib/data-copies/copies.ts'
-import { describeChoices, findSoleDataCopies } from '../../../lib/data-copies/on-machine.ts'
+import { type Copy, findCurrent, ownerKey } from '../../../lib/domain/data-copies/copies.ts'
+import { describeChoices, findSoleDataCopies } from '../../../lib/domain/data-copies/on-machine.ts'
+import { requestStatus } from '../../../lib/domain/machines/drain-request.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import {
+  findUnmountedData,
+  listServicesWithData,
+  successionKey,
+} from '../../../lib/domain/workloads/container-files.ts'
+import { podName } from '../../../lib/domain/workloads/draining-pods.ts'
+import { controllerKind } from '../../../lib/domain/workloads/owner-references.ts'
+import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { findUnmountedData, listServicesWithData, successionKey } from '../../../lib/workloads/container-files.ts'
-import { podName } from '../../../lib/workloads/draining-pods.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { controllerKind } from '../../../lib/workloads/owner-references.ts'
-import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { fail, type Incomplete, type Observed } from './steps.ts'
 
 const MAX_NAMED = 3

@@ -1,7 +1,6 @@
 /** The step that moves a machine's data: one application at a time in the whole fleet, until it is available. Pure. */
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { DrainMove, DrainRequest } from '../../../crds/machine/drain-fields.ts'
-import { hasActiveRequest, REQUESTED_BY, requestKey, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import {
   findAvailability,
@@ -10,6 +9,12 @@ import {
   transferTarget,
   type VolumeTransfer,
 } from '../../../crds/machine/volume-transfer.ts'
+import {
+  hasActiveRequest,
+  REQUESTED_BY,
+  requestKey,
+  requestStatus,
+} from '../../../lib/domain/machines/drain-request.ts'
 import { REBOOT_LOCK_ANNOTATION } from '../../update/reboot-lock.ts'
 import { listRemaining } from './applications.ts'
 import { checkFailovers } from './kept-data.ts'

@@ -6,8 +6,8 @@ import type { DrainRequest, DrainStatus } from '../../../crds/machine/drain-fiel
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
-import type { Copy } from '../../../lib/data-copies/copies.ts'
-import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
+import type { Copy } from '../../../lib/domain/data-copies/copies.ts'
+import type { MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
 import type { DnsWait } from '../../dns-names/departure.ts'
 
 export interface ObservedEtcd {

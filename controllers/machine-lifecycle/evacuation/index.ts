@@ -19,9 +19,9 @@ import {
   type Reconcile,
 } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { machineOfPod } from '../../../lib/domain/workloads/pod-state.ts'
+import { machinesOfUnit } from '../../../lib/domain/workloads/unit-state.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
-import { machineOfPod } from '../../../lib/workloads/pod-state.ts'
-import { machinesOfUnit } from '../../../lib/workloads/unit-state.ts'
 import { SimulatedFleet } from '../../simulated-fleet.ts'
 import type { PodSet } from '../../workloads/replica-set/plan.ts'
 import type { LifecycleActions } from '../faults/index.ts'

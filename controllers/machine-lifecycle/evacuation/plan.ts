@@ -1,14 +1,19 @@
 /** Decides which stateless workloads leave a machine that is Ready, but isolated for a fault. Pure. */
-import { hasDurableState } from '../../../crds/backup/state-directories.ts'
+
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { findDrainGroups } from '../../../crds/machine/drain.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { describeIsolation, isIsolated, NETWORK_UNAVAILABLE_TAINT } from '../../../crds/machine/network-isolation.ts'
 import { heldBy } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { isActive } from '../../../lib/workloads/pod-state.ts'
-import { isDisplaced, isReplica } from '../../../lib/workloads/replacement.ts'
+import { hasDurableState } from '../../../lib/domain/backups/state-directories.ts'
+import {
+  describeIsolation,
+  isIsolated,
+  NETWORK_UNAVAILABLE_TAINT,
+} from '../../../lib/domain/machines/network-isolation.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
+import { isDisplaced, isReplica } from '../../../lib/domain/workloads/replacement.ts'
 import { canPlaceReplacement, isPinned } from '../../drain/start-first.ts'
 import { type Group, simulateMove } from '../../rebalance/move.ts'
 import { type Tolerations, toleratedSeconds } from '../../scheduler/rules/taints.ts'

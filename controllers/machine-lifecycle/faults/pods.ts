@@ -1,9 +1,9 @@
 /** Decides which pods leave a machine that is Ready, but cannot write to its disk or manage containers. Pure. */
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
-import { controllerKind } from '../../../lib/workloads/owner-references.ts'
-import { hasLostContainers, isReady, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { isReplica } from '../../../lib/workloads/replacement.ts'
+import { controllerKind } from '../../../lib/domain/workloads/owner-references.ts'
+import { hasLostContainers, isReady, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
+import { isReplica } from '../../../lib/domain/workloads/replacement.ts'
 import { type Tolerations, toleratedSeconds } from '../../scheduler/rules/taints.ts'
 import { UNREACHABLE } from '../pods.ts'
 

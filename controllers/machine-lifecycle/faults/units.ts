@@ -1,10 +1,11 @@
 /** Decides which units leave a machine that is Ready, but cannot write to its disk. Pure. */
-import { hasDurableState } from '../../../crds/backup/state-directories.ts'
+
 import { findDrainGroups } from '../../../crds/machine/drain.ts'
 import { heldBy } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { findAwaitedTrigger } from '../../../crds/unit/unit-conditions.ts'
-import { isExitedOrSkipped, isSettled } from '../../../lib/workloads/unit-state.ts'
+import { hasDurableState } from '../../../lib/domain/backups/state-directories.ts'
+import { isExitedOrSkipped, isSettled } from '../../../lib/domain/workloads/unit-state.ts'
 
 export interface UnitRemedy {
   readonly unit: Readonly<Unit>

@@ -4,7 +4,6 @@
  * conditional on the version that was decided on, so any later version is authoritative.
  */
 
-import { hasDurableState } from '../../../crds/backup/state-directories.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { heldBy } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
@@ -12,6 +11,7 @@ import { SCHEDULED } from '../../../crds/unit/unit-conditions.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { isBoundByOwner, isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition, hasSameCondition, type NewCondition } from '../../../lib/controller/conditions.ts'
+import { hasDurableState } from '../../../lib/domain/backups/state-directories.ts'
 import { findEvictionReason } from '../choose.ts'
 import { isSupportConditionStale } from '../conditions.ts'
 import { getPlacementRequest, reusePlacementRequest } from '../rules/placement-request.ts'

@@ -1,6 +1,6 @@
 /** Pod-only constraints, as built by `../pods.ts`. They apply during scheduling and are ignored during execution. */
 import type { Selector } from '../../../crds/kind/label-selector.ts'
-import type { Pressure } from '../../../crds/machine/machine-pressure.ts'
+import type { Pressure } from '../../../lib/domain/machines/pressure.ts'
 
 export interface PodConstraints {
   /** `spec.nodeSelector` and node affinity. */
@@ -88,7 +88,7 @@ export interface SpreadTerm extends PodSelector {
   readonly matchesSelf: boolean
 }
 
-/** See lib/workloads/container-files.ts. */
+/** See lib/domain/workloads/container-files.ts. */
 export interface Succession {
   readonly key: string
   readonly replicaKey: string

@@ -4,7 +4,7 @@ import {
   isIsolated,
   isOutsidePodNetwork,
   NETWORK_UNAVAILABLE_TAINT,
-} from '../../../crds/machine/network-isolation.ts'
+} from '../../../lib/domain/machines/network-isolation.ts'
 import { createRule, type RuleInput } from './rule.ts'
 import { toleratedSeconds } from './taints.ts'
 

@@ -1,6 +1,6 @@
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { PRESSURES, type Pressure } from '../../../crds/machine/machine-pressure.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { PRESSURES, type Pressure } from '../../../lib/domain/machines/pressure.ts'
 import { createRule } from './rule.ts'
 
 /** A machine that is short of memory or disk gets no new pods, except those that tolerate it. Units are not affected. */

@@ -1,4 +1,4 @@
-import { hasAnnouncedReboot } from '../../../lib/workloads/machine-state.ts'
+import { hasAnnouncedReboot } from '../../../lib/domain/machines/state.ts'
 import { createRule } from './rule.ts'
 
 /**

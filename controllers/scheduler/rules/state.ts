@@ -1,6 +1,6 @@
-import { hasDurableState, staysWithState } from '../../../crds/backup/state-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../../crds/unit/unit-set.ts'
+import { hasDurableState, staysWithState } from '../../../lib/domain/backups/state-directories.ts'
 import { withFollowers } from './machine-of.ts'
 import { type Cluster, createRule, type Filter, type Host, type PlacementRequest, type StateLocation } from './rule.ts'
 

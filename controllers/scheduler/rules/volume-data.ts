@@ -2,7 +2,7 @@ import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { findPodFault } from '../../../crds/machine/machine-faults.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { listServicesWithData, parseServiceKey } from '../../../lib/workloads/container-files.ts'
+import { listServicesWithData, parseServiceKey } from '../../../lib/domain/workloads/container-files.ts'
 import { createRule, type Filter, type Host, type Index, type IndexContext, type Rule } from './rule.ts'
 
 /** Long enough for the reboot of a physical server. The data may be a cache's, which has to fail over in the end. */

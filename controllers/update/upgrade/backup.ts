@@ -1,7 +1,7 @@
 /** Has a server take the backup if nothing else holds up the first host. */
 import type { UpgradeBackup, UpgradeStatus } from '../../../crds/upgrade/upgrade.ts'
 import type { Requests } from '../../../lib/client/transport.ts'
-import { UPGRADE_BACKUP_PATH, UPGRADE_BACKUP_TIMEOUT_MS } from '../../../lib/server-api/backup.ts'
+import { UPGRADE_BACKUP_PATH, UPGRADE_BACKUP_TIMEOUT_MS } from '../../../lib/domain/server-api/backup.ts'
 import type { Clock } from '../../../lib/time/clock.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { BACKUP, type Observed, planUpgrade } from './plan.ts'

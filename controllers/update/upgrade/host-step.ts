@@ -10,8 +10,8 @@ import {
   isCanceled,
   type Upgrade,
 } from '../../../crds/upgrade/upgrade.ts'
-import type { CheckSettings } from '../../../lib/update/health-gates.ts'
-import type { CheckedHost } from '../../../lib/upgrade/checks.ts'
+import type { CheckSettings } from '../../../lib/domain/update/health-gates.ts'
+import type { CheckedHost } from '../../../lib/domain/upgrade/checks.ts'
 import {
   checkEligibility,
   type Eligible,
@@ -20,10 +20,10 @@ import {
   mayRunPackage,
   NOT_PACKAGED,
   STORE_MIGRATION,
-} from '../../../lib/upgrade/eligibility.ts'
-import type { Attempt, Facts } from '../../../lib/upgrade/facts.ts'
-import { type Hosts, isServer } from '../../../lib/upgrade/hosts.ts'
-import { ATTEMPT_PHASES } from '../../../lib/upgrade/progress.ts'
+} from '../../../lib/domain/upgrade/eligibility.ts'
+import type { Attempt, Facts } from '../../../lib/domain/upgrade/facts.ts'
+import { type Hosts, isServer } from '../../../lib/domain/upgrade/hosts.ts'
+import { ATTEMPT_PHASES } from '../../../lib/domain/upgrade/progress.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 
 export interface HostCalls extends Pick<Hosts, 'inspect' | 'copy' | 'start' | 'readAttempt'> {

@@ -2,10 +2,10 @@
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { type HostStatus, hasPackage, isLeftOut } from '../../../crds/upgrade/upgrade.ts'
-import { findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
-import { createDisruptionLimiter, type Servers } from '../../../lib/update/reboot-limiter.ts'
-import { computeProgress, type Member, reachedIn, stagesOf } from '../../../lib/update/stages.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { findUpdatePolicy } from '../../../lib/domain/diagnosis/update.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { createDisruptionLimiter, type Servers } from '../../../lib/domain/update/reboot-limiter.ts'
+import { computeProgress, type Member, reachedIn, stagesOf } from '../../../lib/domain/update/stages.ts'
 
 export interface Fleet {
   readonly policies: readonly Readonly<UpdatePolicy>[]

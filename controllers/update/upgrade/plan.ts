@@ -12,13 +12,13 @@ import {
   type Upgrade,
   type UpgradeStatus,
 } from '../../../crds/upgrade/upgrade.ts'
-import { findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
-import { readTrialSettings } from '../../../lib/update/health-gates.ts'
-import { serversOf } from '../../../lib/update/reboot-limiter.ts'
-import { findReboot, REBOOT_WAIT_MS } from '../../../lib/update/rebooting.ts'
-import { explainUnavailable } from '../../../lib/upgrade/eligibility.ts'
-import { attemptLimitMs } from '../../../lib/upgrade/hosts.ts'
-import { summarizeProblem } from '../../../lib/upgrade/progress.ts'
+import { findUpdatePolicy } from '../../../lib/domain/diagnosis/update.ts'
+import { readTrialSettings } from '../../../lib/domain/update/health-gates.ts'
+import { serversOf } from '../../../lib/domain/update/reboot-limiter.ts'
+import { findReboot, REBOOT_WAIT_MS } from '../../../lib/domain/update/rebooting.ts'
+import { explainUnavailable } from '../../../lib/domain/upgrade/eligibility.ts'
+import { attemptLimitMs } from '../../../lib/domain/upgrade/hosts.ts'
+import { summarizeProblem } from '../../../lib/domain/upgrade/progress.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { CONCURRENT_HOSTS, type Fleet, selectNextHosts } from './order.ts'
 

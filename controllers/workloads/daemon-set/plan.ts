@@ -1,7 +1,7 @@
 /** Decides on which machines a DaemonSet creates and deletes pods, and its status. Pure. */
 import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
-import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { finishedAt, isAvailableFor, untilNextAvailableMs } from '../shared/pods.ts'
 import { byAge, scaleIntOrPercent, shortestDelay, timestamp } from '../shared/values.ts'
 import { targetMachine } from './pod.ts'

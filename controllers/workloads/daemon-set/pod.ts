@@ -4,7 +4,7 @@ import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Draft } from '../../../lib/client/client.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { machinesForDaemon } from '../../scheduler/pods.ts'
 import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
 

@@ -2,8 +2,8 @@
 
 import type { Deployment, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
-import { EXITS, listExits, recordExits } from '../../../lib/workloads/exits.ts'
-import { ownerReference } from '../../../lib/workloads/owner-references.ts'
+import { EXITS, listExits, recordExits } from '../../../lib/domain/workloads/exits.ts'
+import { ownerReference } from '../../../lib/domain/workloads/owner-references.ts'
 import { computeHash, isSameTemplate, normalizeTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
 import { byAge } from '../shared/values.ts'
 import { DESIRED_REPLICAS, targetSizes } from './rollout.ts'

@@ -1,6 +1,6 @@
 /** Decides whether a Job has succeeded or failed. Pure. */
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
-import { isActive } from '../../../lib/workloads/pod-state.ts'
+import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { areRestartsRetries, hasIndependentPods } from './compose.ts'
 import type { Tally } from './counts.ts'
 import { parseIndexes } from './indexes.ts'

@@ -3,8 +3,8 @@ import { isServiceObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { listAnnotation, RESTART_POLICY } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { START_EXITED } from '../../../crds/kubernetes/well-known-keys.ts'
-import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
-import { hasExitedByItself, isInterruption } from '../../../lib/workloads/exits.ts'
+import { findDisruptionTarget } from '../../../lib/domain/workloads/disruption-target.ts'
+import { hasExitedByItself, isInterruption } from '../../../lib/domain/workloads/exits.ts'
 import { isTracked } from './tracking-finalizer.ts'
 
 /** The pod has no result, whatever its exit code, and is replaced without a backoff. */

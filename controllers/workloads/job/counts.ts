@@ -3,7 +3,7 @@
  * `uncountedTerminatedPods`, its tracking finalizer is removed, and the uid is replaced by an increment. Pure.
  */
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { wasInterrupted } from './compose.ts'
 import { formatIndexes, indexOf, parseIndexes } from './indexes.ts'
 import { isTracked } from './tracking-finalizer.ts'

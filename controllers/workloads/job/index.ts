@@ -12,8 +12,8 @@ import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import type { EventDetails } from '../../../lib/controller/events.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { CRON_JOB_NAME } from '../../../lib/domain/workloads/owner-chain.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
-import { CRON_JOB_NAME } from '../../../lib/workloads/owner-chain.ts'
 import {
   type Context,
   createWorkloadController,

@@ -1,6 +1,6 @@
 /** The finalizer that keeps a pod until its Job has counted it. Pure. */
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 
 export const TRACKING_FINALIZER = 'batch.kubernetes.io/job-tracking'
 

@@ -2,7 +2,7 @@
 import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
-import { isActive } from '../../../lib/workloads/pod-state.ts'
+import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import type { Source } from '../shared/dependents.ts'
 import { ownPods, podFromTemplate } from '../shared/pods.ts'

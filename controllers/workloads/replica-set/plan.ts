@@ -2,17 +2,17 @@
 
 import type { Selector } from '../../../crds/kind/label-selector.ts'
 import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
-import { errorMessage } from '../../../lib/util/errors.ts'
-import { countCompleted, hasExitedByItself, listExits, recordExits } from '../../../lib/workloads/exits.ts'
-import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { type FindMachine, isPodCutOff } from '../../../lib/workloads/reachability.ts'
+import { countCompleted, hasExitedByItself, listExits, recordExits } from '../../../lib/domain/workloads/exits.ts'
+import { isActive, isPodAvailable, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
+import { type FindMachine, isPodCutOff } from '../../../lib/domain/workloads/reachability.ts'
 import {
   awaitsReplacement,
   isAbandoned,
   isDisplaced,
   REPLACE_ANNOTATION,
   remainingWarmUpMs,
-} from '../../../lib/workloads/replacement.ts'
+} from '../../../lib/domain/workloads/replacement.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
 import { finishedAt, isAvailableFor, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
 

@@ -5,9 +5,9 @@ import { isApiError, isNamespaceTerminating } from '../../../lib/client/api-erro
 import type { ApiReader, ApiWriter } from '../../../lib/client/client.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import type { EventDetails } from '../../../lib/controller/events.ts'
+import { controllerUid, ownerReference } from '../../../lib/domain/workloads/owner-references.ts'
 import type { Clock } from '../../../lib/time/clock.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { controllerUid, ownerReference } from '../../../lib/workloads/owner-references.ts'
 import { createMutationCache, type MutationCache } from '../../mutation-cache.ts'
 import { createSelectorIndex } from '../../selector-index.ts'
 

@@ -1,8 +1,8 @@
 /** Resumes the rollouts that wait for a pod on an isolated machine. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { isIsolated } from '../../../crds/machine/network-isolation.ts'
 import { keyOf } from '../../../lib/client/informer.ts'
+import { isIsolated } from '../../../lib/domain/machines/network-isolation.ts'
 import { type Source, type Watch, watch } from './dependents.ts'
 
 /** Isolation is rare, so each change requeues all owners. */

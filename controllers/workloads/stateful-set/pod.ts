@@ -4,8 +4,8 @@ import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/kube
 import { declaresReplicas } from '../../../crds/kubernetes/replicated-claims.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Draft } from '../../../lib/client/client.ts'
+import { ownerReference } from '../../../lib/domain/workloads/owner-references.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
-import { ownerReference } from '../../../lib/workloads/owner-references.ts'
 import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
 
 type Set = Readonly<StatefulSet>

@@ -4,7 +4,7 @@ import { createReadStream, type Stats } from 'node:fs'
 import { lstat } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
-import { BLOCK_BYTES, MIN_FILE_BYTES } from '../../../lib/images/tar.ts'
+import { BLOCK_BYTES, MIN_FILE_BYTES } from '../../../lib/domain/images/tar.ts'
 import { listIfExists } from '../../../lib/os/files.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 

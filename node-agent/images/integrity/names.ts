@@ -1,7 +1,7 @@
 /** Finds images by name, including those that Docker cannot inspect because a layer is damaged. */
 import type { ImageInfo as ImageSummary } from 'dockerode'
 import { isTaggedReference, normalizeReference, shortImageId, splitReference } from '../../../crds/image/reference.ts'
-import { classifyOrigin, type ImageRecord } from '../../../lib/images/origin.ts'
+import { classifyOrigin, type ImageRecord } from '../../../lib/domain/images/origin.ts'
 import { call, type Engine } from '../../pods/engine.ts'
 
 /** Docker's ID for a name or an ID, or undefined if it has no such image. */

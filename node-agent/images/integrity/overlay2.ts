@@ -1,7 +1,7 @@
 /** The layers of Docker's overlay2 driver. Docker syncs the layer database, but nothing under overlay2/. */
 import { join } from 'node:path'
-import { computeDigest } from '../../../lib/images/archive.ts'
-import { computeChainIds, readDiffIds } from '../../../lib/images/layer-offer.ts'
+import { computeDigest } from '../../../lib/domain/images/archive.ts'
+import { computeChainIds, readDiffIds } from '../../../lib/domain/images/layer-offer.ts'
 import { readTextIfExists } from '../../../lib/os/files.ts'
 import { createCrc64 } from './crc64.ts'
 import { type Layer, type LayerArchive, type LayerStore, statIfExists, toHex } from './layer.ts'

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { access, mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import type { Copy } from '../../../lib/data-copies/copies.ts'
+import type { Copy } from '../../../lib/domain/data-copies/copies.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import type { Mount } from '../../../lib/os/mount-points.ts'
 import { listRecordedMountPoints } from '../../data-copies/disks.ts'

@@ -1,7 +1,7 @@
 /** The settings in Docker's daemon.json that put its default bridge into the pod network. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import { type Ipv4Range, parseRange, sizeOf } from '../../../crds/subnet/ipv4-range.ts'
-import { gatewayOf } from '../../../crds/subnet/subnet-network.ts'
+import { gatewayOf } from '../../../lib/domain/network/subnet-network.ts'
 
 export type Settings = Readonly<Record<string, unknown>>
 

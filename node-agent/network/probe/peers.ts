@@ -4,13 +4,17 @@
 
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
-import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { PROBED_PEERS } from '../../../crds/machine/isolation.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { LARGE_PACKETS_DROPPED, NETWORK_READY, PEERS_UNREACHABLE } from '../../../crds/machine/network-isolation.ts'
 import { SERVICE_RANGE_OVERLAP } from '../../../crds/subnet/service-range.ts'
 import type { ApiReader } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { isDockerOverlayProblem } from '../../../lib/domain/machines/docker-overlay.ts'
+import {
+  LARGE_PACKETS_DROPPED,
+  NETWORK_READY,
+  PEERS_UNREACHABLE,
+} from '../../../lib/domain/machines/network-isolation.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import type { Answer } from './exchange.ts'
 import { FAILURE_THRESHOLD, MISSES_BEFORE_LOOKUP, type PeerRecord } from './verdict.ts'

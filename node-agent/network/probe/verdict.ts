@@ -1,7 +1,7 @@
 /** Derives the NetworkReady condition from the results of consecutive probes. Pure. */
 
 import type { PeerLink } from '../../../crds/machine/isolation-fields.ts'
-import { LARGE_PACKETS_DROPPED, PEERS_UNREACHABLE } from '../../../crds/machine/network-isolation.ts'
+import { LARGE_PACKETS_DROPPED, PEERS_UNREACHABLE } from '../../../lib/domain/machines/network-isolation.ts'
 import { BRIDGE } from '../names.ts'
 
 export interface NetworkState {

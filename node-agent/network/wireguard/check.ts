@@ -5,6 +5,10 @@
 import { readFile } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import { Subnet } from '../../../crds/subnet/subnet.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
+import { DONE, type Result } from '../../../lib/controller/controller.ts'
+import { createLoop } from '../../../lib/controller/loop.ts'
 import {
   activeBackend,
   DEFAULT_WIREGUARD_PORT,
@@ -12,12 +16,8 @@ import {
   requestedBackend,
   tunnelPort,
   usesPort,
-} from '../../../crds/subnet/backend.ts'
-import { Subnet } from '../../../crds/subnet/subnet.ts'
-import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
-import type { ApiClient } from '../../../lib/client/client.ts'
-import { DONE, type Result } from '../../../lib/controller/controller.ts'
-import { createLoop } from '../../../lib/controller/loop.ts'
+} from '../../../lib/domain/network/backend.ts'
+import { readSubnets } from '../../../lib/domain/network/subnet-network.ts'
 import { findMissingDriver, findMissingTool, hasDevice, tryDevice } from './device.ts'
 
 type CheckResult = NonNullable<NonNullable<Subnet['status']>['wireguardCheck']>

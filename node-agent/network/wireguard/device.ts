@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { CHOOSE_PORT_HINT } from '../../../lib/network/wireguard-switch.ts'
+import { CHOOSE_PORT_HINT } from '../../../lib/domain/network/wireguard-switch.ts'
 import { type CommandResult, run, runOrThrow, toolEnv } from '../../../lib/os/command.ts'
 import { installAdvice } from '../../../lib/os/install-advice.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'

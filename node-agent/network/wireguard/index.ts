@@ -1,14 +1,14 @@
 /** The `wireguard` backend's part of a round. */
 import { addressText } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
-import type { Lease, Network, SubnetAnalysis } from '../../../crds/subnet/subnet-network.ts'
+import type { Lease, Network, SubnetAnalysis } from '../../../lib/domain/network/subnet-network.ts'
 import {
   isValidEndpoint,
   ROTATE_KEY_ANNOTATION,
   readWireguard,
   sessionsOf,
   type WireguardPeer,
-} from '../../../crds/subnet/wireguard.ts'
+} from '../../../lib/domain/network/wireguard.ts'
 import { bracketed } from '../../../lib/http/host.ts'
 import { tunnelOf, type Uplink } from '../mesh.ts'
 import type { TunnelHosts } from '../names.ts'

@@ -1,5 +1,11 @@
 /** Plans the arguments of `wg set`. Only peers that differ are named, because `wg syncconf` drops packets. Pure. */
-import { findRelay, isDirect, type Sessions, type WireguardPeer, ZERO_KEY } from '../../../crds/subnet/wireguard.ts'
+import {
+  findRelay,
+  isDirect,
+  type Sessions,
+  type WireguardPeer,
+  ZERO_KEY,
+} from '../../../lib/domain/network/wireguard.ts'
 import type { Key } from './key.ts'
 
 export interface PeerConfig {

@@ -1,6 +1,6 @@
 /** Lists the workloads whose next pod should start on this machine: its `status.containerFiles`. Pure. */
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { dataKey, findUnmountedData, replicaKey } from '../../../lib/workloads/container-files.ts'
+import { dataKey, findUnmountedData, replicaKey } from '../../../lib/domain/workloads/container-files.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { FilesRecord } from './store.ts'
 

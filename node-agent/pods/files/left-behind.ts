@@ -4,8 +4,8 @@
  */
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { LeftBehindData } from '../../../crds/machine/left-behind-data.ts'
+import { findDisruptionTarget } from '../../../lib/domain/workloads/disruption-target.ts'
 import { formatTime } from '../../../lib/time/format.ts'
-import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
 import { wasEvictedForDisk } from './handover.ts'
 import { type FilesRecord, type KeptVolume, listVolumes, type StoredVolume } from './store.ts'
 import { hasWrittenFiles } from './trees.ts'

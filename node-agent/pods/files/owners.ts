@@ -1,11 +1,12 @@
 /** Finds out whether the owner of kept files still exists: the Service of a Compose service, or else the namespace. */
-import { findRestoreOfRevision, RESTORES_NAMESPACE, readRestores } from '../../../crds/backup/server-restores.ts'
+
 import { Namespace } from '../../../crds/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../../crds/kubernetes/well-known-keys.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
+import { findRestoreOfRevision, RESTORES_NAMESPACE, readRestores } from '../../../lib/domain/backups/server-restores.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import type { FilesRecord } from './store.ts'

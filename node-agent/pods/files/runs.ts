@@ -1,7 +1,7 @@
 /** Keeps the record of a container's files in step with its runs. */
 import { existsSync } from 'node:fs'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { successionKey } from '../../../lib/workloads/container-files.ts'
+import { successionKey } from '../../../lib/domain/workloads/container-files.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { type EngineContainer, LABEL } from '../engine.ts'
 import { attemptOf, hasStarted } from '../observed-pod.ts'

@@ -3,15 +3,15 @@
  * without them, as on Kubernetes, unless it mounts a persistent volume where its predecessor had none.
  */
 
-import { isWithin } from '../../../crds/backup/state-directories.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
+import { isWithin } from '../../../lib/domain/backups/state-directories.ts'
+import { successionKey } from '../../../lib/domain/workloads/container-files.ts'
+import { listPersistentMounts } from '../../../lib/domain/workloads/persistent-mounts.ts'
+import { isActive, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { successionKey } from '../../../lib/workloads/container-files.ts'
-import { listPersistentMounts } from '../../../lib/workloads/persistent-mounts.ts'
-import { isActive, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { isRunning } from '../observed-pod.ts'
 import type { PodContainer } from '../plan.ts'

@@ -1,10 +1,10 @@
 /** Finds and describes the data that a pod has written to `VOLUME` paths outside its volumes. */
 import { posix } from 'node:path'
-import { isWithin } from '../../../crds/backup/state-directories.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { toObjectName } from '../../../lib/compose/names.ts'
+import { isWithin } from '../../../lib/domain/backups/state-directories.ts'
+import { toObjectName } from '../../../lib/domain/compose/names.ts'
+import { findComposeService, successionKey } from '../../../lib/domain/workloads/container-files.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { findComposeService, successionKey } from '../../../lib/workloads/container-files.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { isSidecar } from '../plan.ts'
 import { type FilesRecord, type FilesStore, listVolumes, type StoredVolume } from './store.ts'

@@ -1,6 +1,6 @@
 /** Warns of a file system that is filling up, before pods are evicted. Pure. */
 import type { StatsFs } from 'node:fs'
-import type { MachineWarning } from '../../../crds/machine/machine-warnings.ts'
+import type { MachineWarning } from '../../../lib/domain/machines/warnings.ts'
 import { resolveThreshold, type Signal, type Threshold } from './thresholds.ts'
 
 export interface FileSystem {

@@ -1,7 +1,7 @@
 /** Hard eviction thresholds, in the syntax of the kubelet's `--eviction-hard`. Pure. */
 
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
-import type { Pressure } from '../../../crds/machine/machine-pressure.ts'
+import type { Pressure } from '../../../lib/domain/machines/pressure.ts'
 
 /** `nodefs` holds the agent's data directory, `imagefs` Docker's. */
 export const SIGNALS = {

@@ -1,5 +1,5 @@
 /** Warns of a disk that is filling steadily, long before it is low. Pure. */
-import type { MachineWarning } from '../../../crds/machine/machine-warnings.ts'
+import type { MachineWarning } from '../../../lib/domain/machines/warnings.ts'
 import { type DiskLevel, keyOfLevel } from './levels.ts'
 
 /** What was available on each disk, by `keyOfLevel`. */

@@ -8,10 +8,10 @@
 import { type Amounts, amountsOf, formatAmount, sum } from '../../../crds/kind/amounts.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { COMPUTE_RESOURCES, ownAmounts } from '../../../crds/kubernetes/pod/container-amounts.ts'
-import { podAmountsWithOverhead } from '../../../crds/kubernetes/pod/requests.ts'
 import { changedResources } from '../../../crds/kubernetes/pod/resize.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { isActive, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { podAmountsWithOverhead } from '../../../lib/domain/workloads/pod-requests.ts'
+import { isActive, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
 
 type Container = Pod['spec']['containers'][number]

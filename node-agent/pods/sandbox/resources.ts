@@ -7,8 +7,8 @@ import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { ownAmounts, peakAmounts } from '../../../crds/kubernetes/pod/container-amounts.ts'
 import { effectiveLimits, podLevelResources } from '../../../crds/kubernetes/pod/pod-resources.ts'
-import { podAmounts } from '../../../crds/kubernetes/pod/requests.ts'
 import { qosClass } from '../../../crds/kubernetes/pod/status.ts'
+import { podAmounts } from '../../../lib/domain/workloads/pod-requests.ts'
 
 type PodContainer = Pod['spec']['containers'][number]
 

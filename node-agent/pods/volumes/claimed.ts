@@ -1,9 +1,7 @@
 /** Resolves a pod's PersistentVolumeClaim to a path on this machine or an NFS export, and enforces ReadWriteOncePod. */
 
 import { PersistentVolume, type PersistentVolumeClaim, type Pod } from '../../../crds/kubernetes/index.ts'
-import { volumeClaimName } from '../../../crds/kubernetes/pod/sources.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { isReachableFrom, pinnedMachine } from '../../../crds/machine/volume-affinity.ts'
 import {
   describeSuperseded,
   directoryMachine,
@@ -13,6 +11,8 @@ import {
 import { createInformer } from '../../../lib/client/informer.ts'
 import type { Source } from '../../../lib/controller/controller.ts'
 import { group } from '../../../lib/controller/runnable.ts'
+import { isReachableFrom, pinnedMachine } from '../../../lib/domain/data-copies/volume-affinity.ts'
+import { volumeClaimName } from '../../../lib/domain/workloads/pod-sources.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { volumeOfCopy } from '../../data-copies/claim-reports.ts'

@@ -1,7 +1,7 @@
 /** Checks and records the disks of a pod's own hostPath volumes. */
 import { dirname, resolve } from 'node:path'
-import { isWithin } from '../../../crds/backup/state-directories.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { isWithin } from '../../../lib/domain/backups/state-directories.ts'
 import { resolveLinks } from '../../../lib/os/mount-points.ts'
 import { type DiskHost, findDiskProblem, findUnmountedFstabDisk, recordDisk } from '../../data-copies/disks.ts'
 import type { PodVolume } from '../plan.ts'

@@ -8,13 +8,17 @@ import { existsSync } from 'node:fs'
 import { type FileHandle, mkdir, rename } from 'node:fs/promises'
 import { dirname, join, posix } from 'node:path'
 import type { MountSettings } from 'dockerode'
-import { isWithin } from '../../../crds/backup/state-directories.ts'
 import { hasDockerAnnotation } from '../../../crds/kubernetes/docker-annotations.ts'
 import { readTmpfsOptions } from '../../../crds/kubernetes/docker-mounts.ts'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
+import { isWithin } from '../../../lib/domain/backups/state-directories.ts'
+import {
+  findComposeService,
+  successionKey,
+  UNMOUNTED_IMAGE_VOLUME,
+} from '../../../lib/domain/workloads/container-files.ts'
+import { isPersistent } from '../../../lib/domain/workloads/persistent-mounts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { findComposeService, successionKey, UNMOUNTED_IMAGE_VOLUME } from '../../../lib/workloads/container-files.ts'
-import { isPersistent } from '../../../lib/workloads/persistent-mounts.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { EngineUnavailableError } from '../engine.ts'
 import { copyIntoShared, copyTree, discardTree } from '../files/trees.ts'

@@ -10,7 +10,6 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { LastKnownVolume } from '../../../crds/machine/data-copy.ts'
-import { isDeletedInUse } from '../../../crds/machine/deleted-claims.ts'
 import {
   claimKeyOf,
   directoryMachine,
@@ -27,6 +26,7 @@ import {
 import { KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
+import { isDeletedInUse } from '../../../lib/domain/data-copies/deleted-claims.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { readTextIfExists } from '../../../lib/os/files.ts'

@@ -6,7 +6,7 @@
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { claimKeyOf, NEWER_COPY, RESTORED_FROM, restoreTime } from '../../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
-import { createReportWait } from '../../../lib/data-copies/report-wait.ts'
+import { createReportWait } from '../../../lib/domain/data-copies/report-wait.ts'
 import type { VolumeRecords } from './records.ts'
 import type { RequireData } from './waits.ts'
 

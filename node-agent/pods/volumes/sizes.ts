@@ -1,12 +1,12 @@
 /** Measures the persistent volumes whose data is on this machine. */
 import { realpath } from 'node:fs/promises'
 import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
-import { userVolumeMachine } from '../../../crds/machine/volume-affinity.ts'
 import { directoryMachine, USED_BYTES, usedBytes } from '../../../crds/machine/volume-directories.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
+import { userVolumeMachine } from '../../../lib/domain/data-copies/volume-affinity.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { directoryBytes } from '../pressure/usage.ts'
 import type { DirectoriesOptions } from './directories.ts'

@@ -6,7 +6,7 @@
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { isStaticUid, uidOf } from '../../bound-objects.ts'
 import { LABEL } from '../engine.ts'
 import { faultDelay } from '../fault-delay.ts'

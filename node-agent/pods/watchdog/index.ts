@@ -4,7 +4,7 @@
  */
 import { DONE, type Result } from '../../../lib/controller/controller.ts'
 import { runLoop } from '../../../lib/controller/loop.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { faultDelay } from '../fault-delay.ts'
 import { latestRuns, type ObservedPod } from '../observed-pod.ts'

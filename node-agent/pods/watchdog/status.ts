@@ -1,7 +1,7 @@
 /** Corrects a pod's last status with what is known without Docker. Pure. */
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../../crds/kubernetes/pod/status.ts'
-import { CONTAINERS_LOST, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { CONTAINERS_LOST, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { UNKNOWN_EXIT, withoutNodeLost, withTransitionTime } from '../status.ts'
 
 export type ContainerStatus = NonNullable<PodStatus['containerStatuses']>[number]

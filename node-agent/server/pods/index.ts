@@ -3,7 +3,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type Dockerode from 'dockerode'
-import { parseExecSettings } from '../../../lib/agent-api/exec-settings.ts'
+import { parseExecSettings } from '../../../lib/domain/agent-api/exec-settings.ts'
 import { isTrue } from '../../../lib/http/query.ts'
 import { isRefusal, LABEL, openEngine } from '../../pods/engine.ts'
 import { failureStatus } from '../channels.ts'

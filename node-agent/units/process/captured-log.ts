@@ -11,7 +11,7 @@ import { appendFileSync, copyFileSync, mkdirSync, openSync, rmSync, statSync, tr
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { LogLine } from '../../../lib/agent-api/journal-entry.ts'
+import type { LogLine } from '../../../lib/domain/agent-api/journal-entry.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { binarySearch } from '../../../lib/util/binary-search.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'

@@ -2,13 +2,13 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { parseUnit, type UnitEntry, UnitFileError } from '../../../crds/unit/unit-syntax.ts'
-import { formatJournalEntry, type LogLine } from '../../../lib/agent-api/journal-entry.ts'
+import { formatJournalEntry, type LogLine } from '../../../lib/domain/agent-api/journal-entry.ts'
 import {
   describeResult,
   EMPTY_UNIT_FACTS,
   type InactiveReason,
   type ObservedUnit,
-} from '../../../lib/agent-api/observed-unit.ts'
+} from '../../../lib/domain/agent-api/observed-unit.ts'
 import type { Usage } from '../../stats/usage.ts'
 import { coalesce } from '../changes.ts'
 import {

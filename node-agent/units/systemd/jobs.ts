@@ -5,7 +5,7 @@
  * socket whose service is running. Such a service is restarted with its socket, or it would never receive connections.
  */
 import type { Logger } from 'pino'
-import { NEVER_RESTARTED_TYPES } from '../../../lib/workloads/unit-hash.ts'
+import { NEVER_RESTARTED_TYPES } from '../../../lib/domain/workloads/unit-hash.ts'
 import { splitUnitName } from '../unit-name.ts'
 import { catchRefusal, pathOfUnit, type SystemdBus } from './bus.ts'
 import { BusRefusedError } from './dbus-connection.ts'

@@ -2,7 +2,7 @@
 // biome-ignore lint/style/noRestrictedImports: streams the journal
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { formatJournalEntry, type JournalEntry, parseEntry } from '../../../lib/agent-api/journal-entry.ts'
+import { formatJournalEntry, type JournalEntry, parseEntry } from '../../../lib/domain/agent-api/journal-entry.ts'
 import { DriverUnavailableError, type JournalOptions } from '../driver.ts'
 
 /** Longer entries are dropped to bound memory use. */

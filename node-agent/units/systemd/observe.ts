@@ -19,7 +19,7 @@ import {
   type ObservedUnit,
   readFacts,
   type UnitState,
-} from '../../../lib/agent-api/observed-unit.ts'
+} from '../../../lib/domain/agent-api/observed-unit.ts'
 import { isConcreteUnitName, splitUnitName } from '../unit-name.ts'
 import { catchRefusal, pathOfUnit, type SystemdBus } from './bus.ts'
 import { BusRefusedError } from './dbus-connection.ts'

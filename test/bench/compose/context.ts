@@ -2,7 +2,7 @@
 import { dirname, join } from 'node:path'
 import { Pod } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
-import { isReady } from '../../../lib/workloads/pod-state.ts'
+import { isReady } from '../../../lib/domain/workloads/pod-state.ts'
 import { createLauncher } from '../../support/builds/launcher.ts'
 import { startUserDocker, type UserDocker } from '../../support/compose/compose.ts'
 import { recordWrites } from '../../support/compose/compose-fleet.ts'

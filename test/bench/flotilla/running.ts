@@ -65,7 +65,7 @@ export async function stopAll(): Promise<void> {
 
 /** The allocator's environment variables in the installed service. */
 export function readMallocSettings(service: 'server' | 'controllers'): Record<string, string> {
-  const unit = readFileSync(join(import.meta.dirname, `../../../manifests/install/flotilla-${service}.service`), 'utf8')
+  const unit = readFileSync(join(import.meta.dirname, `../../../bin/install/files/flotilla-${service}.service`), 'utf8')
   const settings = [...unit.matchAll(/\b(MALLOC_\w+)=(\d+)/g)]
   return Object.fromEntries(settings.map(([, name, value]) => [name, value]))
 }

@@ -2,7 +2,7 @@
 
 import { parseRange } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
-import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
+import { readSubnets } from '../../../lib/domain/network/subnet-network.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { apply, observe } from '../../../node-agent/network/kernel.ts'
 import { buildMesh, type Mesh } from '../../../node-agent/network/mesh.ts'

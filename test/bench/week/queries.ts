@@ -1,8 +1,8 @@
 /** The requests of the console and the CLI, and the responses that the generated week must produce. */
 import { ok, strictEqual } from 'node:assert'
-import { TIMELINE_PATH, type TimelineReport } from '../../../lib/timeline/api.ts'
-import { USAGE_PATH, type UsageReport } from '../../../lib/usage/api.ts'
-import { COLUMN, HOUR_MS } from '../../../lib/usage/points.ts'
+import { TIMELINE_PATH, type TimelineReport } from '../../../lib/domain/timeline/api.ts'
+import { USAGE_PATH, type UsageReport } from '../../../lib/domain/usage/api.ts'
+import { COLUMN, HOUR_MS } from '../../../lib/domain/usage/points.ts'
 import { type FleetSize, NAMESPACES } from '../flotilla/stored-fleet.ts'
 import { listObjects } from './fleet.ts'
 import { typicalValue } from './usage.ts'

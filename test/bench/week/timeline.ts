@@ -2,7 +2,7 @@
 import type { Registry } from '../../../api-server/registry/registry.ts'
 import { DAY_MS, findScope, markStart, type StoredEntry, toTime } from '../../../api-server/timeline/pages.ts'
 import { saveEntries } from '../../../api-server/timeline/retention.ts'
-import type { ObjectRef } from '../../../lib/diagnosis/report.ts'
+import type { ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
 
 const DAYS = 7
 const PROBLEM_MS = 90_000

@@ -1,6 +1,6 @@
 /** Generates a week of usage for a server or an agent. */
-import { encodeBlock, type SeriesMap } from '../../../lib/usage/block.ts'
-import { BlockFiles, fileOfHour } from '../../../lib/usage/files.ts'
+import { encodeBlock, type SeriesMap } from '../../../lib/domain/usage/block.ts'
+import { BlockFiles, fileOfHour } from '../../../lib/domain/usage/files.ts'
 import {
   COLUMN,
   HOUR_MS,
@@ -10,8 +10,8 @@ import {
   RETENTION_HOURS,
   resolutionOf,
   type UsageSubject,
-} from '../../../lib/usage/points.ts'
-import { createCells, encodeSeries } from '../../../lib/usage/series.ts'
+} from '../../../lib/domain/usage/points.ts'
+import { createCells, encodeSeries } from '../../../lib/domain/usage/series.ts'
 
 export const REPLICAS = 2
 const INGRESS_MACHINES = 3

@@ -2,7 +2,7 @@
 /** The methods of a backup on a real machine, with a Unit and a pod that write continuously, and an agent that fails. */
 import * as assert from 'uvu/assert'
 import { BackupPolicy, Event, Machine, PersistentVolumeClaim, Pod, Unit, VolumeBackup } from '../../../crds/index.ts'
-import { isReady } from '../../../lib/workloads/pod-state.ts'
+import { isReady } from '../../../lib/domain/workloads/pod-state.ts'
 import { type Storage, startRestServer } from '../../support/backups/backup-repository.ts'
 import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../../support/lab/lab-faults.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'

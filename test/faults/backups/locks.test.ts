@@ -2,8 +2,8 @@
 /** The maintenance of a repository that has a lock which the leader's host may not remove. */
 import * as assert from 'uvu/assert'
 import { BackupRepository } from '../../../crds/index.ts'
-import { loadRepository } from '../../../lib/restic/repository.ts'
-import { restic } from '../../../lib/restic/run.ts'
+import { loadRepository } from '../../../lib/domain/restic/repository.ts'
+import { restic } from '../../../lib/domain/restic/run.ts'
 import { startRestServer } from '../../support/backups/backup-repository.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { startProduct } from '../../support/processes/product.ts'

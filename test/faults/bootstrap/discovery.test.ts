@@ -5,7 +5,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
-import { parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
+import { parseBootstrapUrl } from '../../../lib/domain/join/bootstrap-url.ts'
 import { startEtcd } from '../../support/etcd/etcd.ts'
 import {
   createBootstrapHosts,

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { call, createIdentity } from '../../../bin/install/bootstrap/channel.ts'
 import { readState, stateDirectory } from '../../../bin/install/bootstrap/state.ts'
-import { parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
+import { parseBootstrapUrl } from '../../../lib/domain/join/bootstrap-url.ts'
 import { generatePrivateKey } from '../../../lib/pki/certificates.ts'
 import {
   administer,

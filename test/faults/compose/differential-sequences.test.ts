@@ -5,7 +5,7 @@
  */
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/index.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { createTenant } from '../../support/auth/team.ts'
 import { startUserDocker, type UserDocker, writeFiles, writeProject } from '../../support/compose/compose.ts'
 import {

@@ -1,7 +1,7 @@
 /** Compose and Flotilla behind one interface, so that the same probes run on both. */
 import { Namespace, Pod } from '../../../crds/index.ts'
-import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
+import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
 import { createTenant } from '../../support/auth/team.ts'
 import type { UserDocker } from '../../support/compose/compose.ts'
 import {

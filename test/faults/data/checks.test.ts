@@ -84,7 +84,7 @@ test('a backup and a restore test run in the background slice, and one that is k
 for (const daemon of ['server', 'controllers'])
   test(`the sandbox of the ${daemon} can run a program in the background slice, as the first to be killed`, async () => {
     const file = readFileSync(
-      join(import.meta.dirname, `../../../manifests/install/flotilla-${daemon}.service`),
+      join(import.meta.dirname, `../../../bin/install/files/flotilla-${daemon}.service`),
       'utf8',
     )
     const sandbox = file.slice(file.indexOf('CapabilityBoundingSet=')).match(/^(?!WantedBy)\w+=.*/gm) ?? []

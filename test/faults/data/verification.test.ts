@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto'
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { FIRST_PASS } from '../../../lib/restic/snapshots.ts'
+import { FIRST_PASS } from '../../../lib/domain/restic/snapshots.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { type BackupControlPlane, eventually, startBackupControlPlane } from './repository.ts'
 

@@ -1,7 +1,7 @@
 /** Checks that a fault is reported by `flotilla status --check`, explained by `flotilla why`, and sent to a receiver. */
 import * as assert from 'uvu/assert'
 import type { Message } from '../../../api-server/notifications/message.ts'
-import { type FleetReport, formatRef } from '../../../lib/diagnosis/report.ts'
+import { type FleetReport, formatRef } from '../../../lib/domain/diagnosis/report.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import type { Receiver } from '../../support/network/receiver.ts'
 import { until } from '../../support/until.ts'

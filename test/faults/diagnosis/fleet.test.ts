@@ -3,7 +3,7 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine, PersistentVolumeClaim } from '../../../crds/index.ts'
-import { formatRef } from '../../../lib/diagnosis/report.ts'
+import { formatRef } from '../../../lib/domain/diagnosis/report.ts'
 import { DOCKER_SOCKET, openEngine } from '../../../node-agent/pods/engine.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../../support/lab/lab-faults.ts'

@@ -1,7 +1,7 @@
 // deadline: 1800 s
 /** Follows the guide for replicated PostgreSQL, and checks that broken members repair themselves. */
 import * as assert from 'uvu/assert'
-import type { FleetImage } from '../../../lib/images/listing.ts'
+import type { FleetImage } from '../../../lib/domain/images/listing.ts'
 import { type Storage, startS3 } from '../../support/backups/backup-repository.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'

@@ -2,7 +2,7 @@
 /** A user's own ingress controller, the real Traefik, beside the built-in one. Needs `traefik` on the PATH. */
 import * as assert from 'uvu/assert'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
-import { IS_DEFAULT } from '../../../lib/ingress/class.ts'
+import { IS_DEFAULT } from '../../../lib/domain/ingress/class.ts'
 import { pathTo, ruleOf, send } from '../../support/ingress/objects.ts'
 import { ADDRESS, STAGE_REQUIREMENTS, startStage } from '../../support/ingress/stage.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'

@@ -17,7 +17,7 @@ const TIMEOUT_MS = 600_000
 const setUpWorkstation = (product: string) => `set -e
 ln -s ${ROOT}/{lib,bin,crds,api-server,controllers,node-agent,test,node_modules} .
 cp -r ${ROOT}/{*.md,LICENSE,package*.json,docs} ${product}/{manifests,prebuilds} .
-mkdir dist tools; cp -r ${product}/dist/{flotilla,*.js,*.txt,package.json,console} dist/
+mkdir dist tools; cp -r ${product}/dist/{flotilla,*.js,*.txt,package.json,console,files} dist/
 ssh-keygen -q -t ed25519 -N '' -f key
 printf '%s\\n' "IdentityFile $PWD/key" 'IdentityAgent none' "UserKnownHostsFile $PWD/known_hosts" >ssh_config
 printf '%s\\n' '#!/bin/sh' "echo \\"\\$*\\" >>$PWD/ssh.log" "exec ${commandPath('ssh')} -F $PWD/ssh_config \\"\\$@\\"" >tools/ssh

@@ -2,9 +2,9 @@
 /** Upgrades one server and two machines while a client calls a Service of Units and a Service of pods. */
 import * as assert from 'uvu/assert'
 import { Service, UpdatePolicy } from '../../../crds/index.ts'
-import { rebootLocksOf } from '../../../crds/update-policy/reboot-locks.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { listWorkloads } from '../../../lib/upgrade/checks.ts'
+import { rebootLocksOf } from '../../../lib/domain/update/reboot-locks.ts'
+import { listWorkloads } from '../../../lib/domain/upgrade/checks.ts'
 import { type ServiceClient, startServiceClient } from '../../support/availability/service-client.ts'
 import {
   buildPodServers,

@@ -1,14 +1,14 @@
 // deadline: 600 s
-/** The calls of lib/upgrade, through the agents of this release and of the two before it. */
+/** The calls of lib/domain/upgrade, through the agents of this release and of the two before it. */
 import * as assert from 'uvu/assert'
 import { type Api, openPinnedApi } from '../../../bin/cli/client/api.ts'
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import { Lease, Machine } from '../../../crds/index.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
+import { readCheckSettings } from '../../../lib/domain/upgrade/checks.ts'
+import type { Attempt } from '../../../lib/domain/upgrade/facts.ts'
+import { createHosts, type Hosts } from '../../../lib/domain/upgrade/hosts.ts'
 import { type DebianPackage, readPackage } from '../../../lib/os/debian-package.ts'
-import { readCheckSettings } from '../../../lib/upgrade/checks.ts'
-import type { Attempt } from '../../../lib/upgrade/facts.ts'
-import { createHosts, type Hosts } from '../../../lib/upgrade/hosts.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'

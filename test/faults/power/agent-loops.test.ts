@@ -2,9 +2,9 @@
 /** The agent's loops with damaged caches, bad objects and a disk that accepts no writes. */
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { RECONCILE_FAILING } from '../../../crds/machine/reconcile-failing.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { RECONCILE_FAILING } from '../../../lib/domain/machines/reconcile-failing.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'

@@ -2,8 +2,8 @@
 /** Cuts the power of all hosts as soon as a command has succeeded. The fleet must return by itself, with the result. */
 
 import * as assert from 'uvu/assert'
-import { REPEATED_CRASHES } from '../../../crds/machine/host-crash.ts'
-import type { FleetReport } from '../../../lib/diagnosis/report.ts'
+import type { FleetReport } from '../../../lib/domain/diagnosis/report.ts'
+import { REPEATED_CRASHES } from '../../../lib/domain/machines/host-crash.ts'
 import { type Storage, startRestServer } from '../../support/backups/backup-repository.ts'
 import { SHELL_FUNCTIONS, STORED_RESULTS } from '../../support/commands/stored-results.ts'
 import { buildImageArchive } from '../../support/pods/image-archive.ts'

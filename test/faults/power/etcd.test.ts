@@ -1,8 +1,8 @@
 // deadline: 900 s
 /** One of three etcd members has a bad disk or wrong data. */
 import * as assert from 'uvu/assert'
-import { hostOfMemberName } from '../../../lib/diagnosis/report.ts'
-import { MEMBERS_PATH, type MemberReport } from '../../../lib/server-api/control-plane.ts'
+import { hostOfMemberName } from '../../../lib/domain/diagnosis/report.ts'
+import { MEMBERS_PATH, type MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until, untilMatches } from '../../support/until.ts'
 import { HOSTS, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'

@@ -5,8 +5,8 @@
  */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { readRestartStamp } from '../../../crds/unit/unit-restart.ts'
 import { parentName } from '../../../crds/unit/unit-set.ts'
+import { readRestartStamp } from '../../../lib/domain/workloads/unit-restart-request.ts'
 import { type LabFleet, startLabFleet, type TestUnitSpec } from '../../support/lab/lab-fleet.ts'
 import { killCommandWhen, startKillableControllers } from '../../support/processes/kills.ts'
 import { flotilla } from '../../support/processes/product.ts'

@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { finishCaRotation } from '../../../bin/cli/access/authority.ts'
 import { type Api, openApi } from '../../../bin/cli/client/api.ts'
 import type { Session } from '../../../bin/cli/client/session.ts'
-import { CA_ROTATION_NAMESPACE, CA_ROTATION_SECRET } from '../../../crds/access/ca-rotation.ts'
 import { Secret } from '../../../crds/index.ts'
+import { CA_ROTATION_NAMESPACE, CA_ROTATION_SECRET } from '../../../lib/domain/access/ca-rotation.ts'
 import { flotilla, startProduct } from '../../support/processes/product.ts'
 
 const test = suite('CA rotation with concurrent writes')

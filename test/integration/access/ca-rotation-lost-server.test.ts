@@ -1,13 +1,13 @@
 /** A server is lost during a CA rotation. The other one gets its list of servers from the test. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { Secret } from '../../../crds/index.ts'
 import {
   CA_ROTATION_NAMESPACE,
   CA_ROTATION_SECRET,
   encodeCaRotation,
   readCaRotation,
-} from '../../../crds/access/ca-rotation.ts'
-import { Secret } from '../../../crds/index.ts'
+} from '../../../lib/domain/access/ca-rotation.ts'
 import { startTestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'

@@ -1,7 +1,7 @@
 /** The DNS providers, against Knot and the mock of Cloudflare's API. */
 import * as assert from 'uvu/assert'
-import { openProvider } from '../../../lib/dns/open.ts'
-import { type DnsRecord, type Provider, RateLimitError } from '../../../lib/dns/provider.ts'
+import { openProvider } from '../../../lib/domain/dns/open.ts'
+import { type DnsRecord, type Provider, RateLimitError } from '../../../lib/domain/dns/provider.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { type Cloudflare, failure, READ_ONLY_TOKEN, rateLimited, startCloudflare, TOKEN } from './cloudflare.ts'
 import { type Knot, startKnot, TSIG_KEY } from './knot.ts'

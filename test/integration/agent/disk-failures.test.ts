@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import * as assert from 'uvu/assert'
-import type { Copy } from '../../../lib/data-copies/copies.ts'
+import type { Copy } from '../../../lib/domain/data-copies/copies.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { listMounts } from '../../../lib/os/mount-points.ts'
 import { diskMonitor } from '../../../node-agent/machine/disks/monitor.ts'

@@ -14,8 +14,8 @@ import {
   type SourceContent,
   type SourceRequest,
   sourceQuery,
-} from '../../../lib/agent-api/move-source.ts'
-import type { ObservedUnit } from '../../../lib/agent-api/observed-unit.ts'
+} from '../../../lib/domain/agent-api/move-source.ts'
+import type { ObservedUnit } from '../../../lib/domain/agent-api/observed-unit.ts'
 import { runOrThrow, toolEnv } from '../../../lib/os/command.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { buildManifest } from '../../../node-agent/volume-transfers/copy/build-manifest.ts'

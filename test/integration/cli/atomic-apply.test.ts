@@ -11,7 +11,7 @@ import {
   StatefulSet,
 } from '../../../crds/kubernetes/index.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { isActive } from '../../../lib/workloads/unit-state.ts'
+import { isActive } from '../../../lib/domain/workloads/unit-state.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ConfigMap, LoadedImage, Unit } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
-import { COMMAND_USER_AGENT } from '../../../lib/server-api/client-config.ts'
+import { COMMAND_USER_AGENT } from '../../../lib/client/client-config.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 

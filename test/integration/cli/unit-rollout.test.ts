@@ -2,7 +2,7 @@
 /** Rollouts of a replicated unit whose new version runs, but is never ready. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { gatherEvidence } from '../../../lib/diagnosis/evidence.ts'
+import { gatherEvidence } from '../../../lib/domain/diagnosis/evidence.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type CountingSet, createCountingSet } from '../../support/objects/counting-set.ts'
 import { until } from '../../support/until.ts'

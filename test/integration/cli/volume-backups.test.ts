@@ -16,9 +16,9 @@ import {
   VolumeBackup,
 } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
-import { loadRepository } from '../../../lib/restic/repository.ts'
-import { restoreSnapshot } from '../../../lib/restic/restore.ts'
-import { restic } from '../../../lib/restic/run.ts'
+import { loadRepository } from '../../../lib/domain/restic/repository.ts'
+import { restoreSnapshot } from '../../../lib/domain/restic/restore.ts'
+import { restic } from '../../../lib/domain/restic/run.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type Storage, startRestServer } from '../../support/backups/backup-repository.ts'
 import { startStorageProxy } from '../../support/backups/storage-proxy.ts'

@@ -12,7 +12,7 @@ import {
   RoleBinding,
   VolumeTransfer,
 } from '../../../crds/index.ts'
-import { editableContent } from '../../../lib/history/content.ts'
+import { editableContent } from '../../../lib/domain/history/content.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { createOddFiles, describeFiles, shell } from '../../support/backups/odd-files.ts'
 import { type CommandResult, runCommand, startCommand } from '../../support/clients/cli.ts'

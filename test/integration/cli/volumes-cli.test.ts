@@ -93,7 +93,7 @@ test('a purge names the volumes that it deletes', async () => {
   for (const directory of ['volumes/pvc-1', 'volumes/pvc-2', 'volume-claims'])
     mkdirSync(join(agent, directory), { recursive: true })
   writeFileSync(join(agent, 'volume-claims/pvc-1'), 'shop/data')
-  const script = readFileSync(join(import.meta.dirname, '../../../manifests/install/deb/postrm'), 'utf8')
+  const script = readFileSync(join(import.meta.dirname, '../../../bin/install/files/deb/postrm'), 'utf8')
   const output = await runOrThrow('sh', ['-c', script.replace(/\/(var|etc|run)\//g, `${root}$&`), 'postrm', 'purge'])
   assert.match(output, /only copy.*\n.*\/pvc-1 \(claim shop\/data\)\n.*\/pvc-2\n$/)
 })

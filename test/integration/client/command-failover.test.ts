@@ -9,12 +9,12 @@ import * as assert from 'uvu/assert'
 import { openPki, type Pki } from '../../../api-server/pki/files.ts'
 import { openApi } from '../../../bin/cli/client/api.ts'
 import { readKubeconfigFile } from '../../../bin/cli/client/kubeconfig-files.ts'
+import { CLIENT_CONFIG_PATH } from '../../../lib/client/client-config.ts'
 import { Failover } from '../../../lib/client/failover.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { parseServerUrl } from '../../../lib/client/server-addresses.ts'
 import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import { withServerContexts } from '../../../lib/client/server-contexts.ts'
-import { CLIENT_CONFIG_PATH } from '../../../lib/server-api/client-config.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('failover of a command')

@@ -2,10 +2,10 @@
 /** The checks that depend on where services run. Compose and the scheduler are real, and the pods are simulated. */
 
 import * as assert from 'uvu/assert'
-import { MOUNT_RECORD } from '../../../bin/cli/compose/deploy/state.ts'
+import { MOUNT_RECORD } from '../../../bin/compose/deploy/state.ts'
 import { ConfigMap } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { PROJECT_LABEL } from '../../../lib/compose/names.ts'
+import { PROJECT_LABEL } from '../../../lib/domain/compose/names.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'

@@ -1,7 +1,7 @@
 // extended, deadline: 180 s
 /** Concurrent commands on one Compose project. Compose is real, and the pods are simulated. */
 import * as assert from 'uvu/assert'
-import { LOCK_NAME } from '../../../bin/cli/compose/lock.ts'
+import { LOCK_NAME } from '../../../bin/compose/lock.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'

@@ -1,7 +1,7 @@
 // deadline: 120 s
 /** A project's lock and history in one pass. The extended lock and rollback tests have the other cases. */
 import * as assert from 'uvu/assert'
-import { readHistory } from '../../../bin/cli/compose/revisions/store.ts'
+import { readHistory } from '../../../bin/compose/revisions/store.ts'
 import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../../crds/kubernetes/compose-labels.ts'
 import { Secret } from '../../../crds/kubernetes/index.ts'
 import { SECRETS } from '../../../lib/client/resources.ts'

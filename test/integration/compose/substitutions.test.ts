@@ -2,7 +2,7 @@
 /** Variables in commands: real Compose substitutes them, and they reach only the container. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { loadProject } from '../../../bin/cli/compose/project.ts'
+import { loadProject } from '../../../bin/compose/project.ts'
 import { startControlPlane } from '../../support/api/control-plane.ts'
 import { writeFiles, writeProject } from '../../support/compose/compose.ts'
 import { suiteOf } from '../../support/requirements.ts'

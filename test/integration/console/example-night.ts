@@ -4,8 +4,8 @@ import type { Registry } from '../../../api-server/registry/registry.ts'
 import { findScope, markStart, type StoredEntry, toTime } from '../../../api-server/timeline/pages.ts'
 import { saveEntries } from '../../../api-server/timeline/retention.ts'
 import { USAGE_DIRECTORY } from '../../../api-server/usage/index.ts'
-import { encodeBlock } from '../../../lib/usage/block.ts'
-import { BlockFiles, fileOfHour } from '../../../lib/usage/files.ts'
+import { encodeBlock } from '../../../lib/domain/usage/block.ts'
+import { BlockFiles, fileOfHour } from '../../../lib/domain/usage/files.ts'
 import {
   columnsOf,
   HOUR_MS,
@@ -15,8 +15,8 @@ import {
   MINUTES_PER_HOUR,
   resolutionOf,
   type UsagePoint,
-} from '../../../lib/usage/points.ts'
-import { createCells, encodeSeries } from '../../../lib/usage/series.ts'
+} from '../../../lib/domain/usage/points.ts'
+import { createCells, encodeSeries } from '../../../lib/domain/usage/series.ts'
 
 const DAY_MINUTES = 1_440
 const MIB = 2 ** 20

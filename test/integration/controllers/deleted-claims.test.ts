@@ -3,9 +3,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
-import { isDeletedInUse } from '../../../crds/machine/deleted-claims.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
+import { isDeletedInUse } from '../../../lib/domain/data-copies/deleted-claims.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { until } from '../../support/until.ts'
 

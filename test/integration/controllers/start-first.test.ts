@@ -3,7 +3,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, EndpointSlice, Pod } from '../../../crds/kubernetes/index.ts'
-import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
+import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { runCommand, startCommand } from '../../support/clients/cli.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'

@@ -1,6 +1,6 @@
 /** Requests that the history tests share. Each fails the test unless the server accepts it. */
 import * as assert from 'uvu/assert'
-import type { History, UndoRequest, UndoResult } from '../../../lib/history/api.ts'
+import type { History, UndoRequest, UndoResult } from '../../../lib/client/history.ts'
 import type { TestServer } from '../../support/api/api-server.ts'
 import { type Json, MERGE, type RawRequestOptions } from '../../support/api/raw-api.ts'
 

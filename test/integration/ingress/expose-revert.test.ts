@@ -8,7 +8,7 @@ import { expose } from '../../../bin/cli/ingress/expose.ts'
 import { Deployment, Service } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
+import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/domain/ingress/class.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 

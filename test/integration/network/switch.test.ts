@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../controllers/subnet/plan.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { Subnet } from '../../../crds/subnet/subnet.ts'
 import {
   APPLIED_BACKEND_ANNOTATION,
   activeBackend,
@@ -11,9 +12,8 @@ import {
   formatBackend,
   PENDING_SWITCH_ANNOTATION,
   readPendingSwitch,
-} from '../../../crds/subnet/backend.ts'
-import { Subnet } from '../../../crds/subnet/subnet.ts'
-import { SUPPORT_ANNOTATION, SUPPORTED } from '../../../crds/subnet/wireguard.ts'
+} from '../../../lib/domain/network/backend.ts'
+import { SUPPORT_ANNOTATION, SUPPORTED } from '../../../lib/domain/network/wireguard.ts'
 import { startTestServer } from '../../support/api/api-server.ts'
 import { machine } from '../../support/objects/objects.ts'
 

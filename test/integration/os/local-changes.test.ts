@@ -7,7 +7,7 @@ import { sysusersOf } from '../../../bin/os/build/tree.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
-const MERGE = resolve(import.meta.dirname, '../../../manifests/os/usr/lib/flotilla-os/merge-etc')
+const MERGE = resolve(import.meta.dirname, '../../../bin/os/files/usr/lib/flotilla-os/merge-etc')
 const test = suiteOf('local changes in /etc', { needs: ['root', 'systemd'] })
 
 function directoryOf(files: Readonly<Record<string, string>>, directory = tempDir()): string {

@@ -17,7 +17,7 @@ import {
 } from '../../../crds/kubernetes/docker-annotations.ts'
 import { PersistentVolume, PersistentVolumeClaim, Pod, Secret, type Service } from '../../../crds/kubernetes/index.ts'
 import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER, DIRECTORY_STATE } from '../../../crds/machine/volume-directories.ts'
-import { findUnmountedData } from '../../../lib/workloads/container-files.ts'
+import { findUnmountedData } from '../../../lib/domain/workloads/container-files.ts'
 import { createDnsManager } from '../../../node-agent/dns/index.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { log } from '../../support/log.ts'

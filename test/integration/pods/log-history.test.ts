@@ -1,7 +1,7 @@
 /** `flotilla logs` with a period or a pattern, through the server's search to an agent with real Docker. */
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
-import { LOGS_PATH } from '../../../lib/logs/api.ts'
+import { LOGS_PATH } from '../../../lib/domain/logs/api.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'

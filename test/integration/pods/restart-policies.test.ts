@@ -3,14 +3,14 @@
 import * as assert from 'uvu/assert'
 import { RESTART_POLICY } from '../../../crds/kubernetes/docker-annotations.ts'
 import { Pod } from '../../../crds/kubernetes/index.ts'
-import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
+import { findDisruptionTarget } from '../../../lib/domain/workloads/disruption-target.ts'
 import {
   findPodCondition,
   hasExitedByItself,
   INTERRUPTED,
   INTERRUPTED_CONDITION,
-} from '../../../lib/workloads/exits.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+} from '../../../lib/domain/workloads/exits.ts'
+import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 

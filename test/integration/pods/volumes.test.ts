@@ -19,7 +19,6 @@ import { createPersistentVolumes } from '../../../controllers/persistent-volumes
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { ConfigMap, Event, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { PINNED_TO } from '../../../crds/machine/volume-affinity.ts'
 import {
   DIRECTORY_MACHINE,
   DIRECTORY_PROVISIONER,
@@ -30,6 +29,7 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
+import { PINNED_TO } from '../../../lib/domain/data-copies/volume-affinity.ts'
 import { LABEL } from '../../../node-agent/pods/engine.ts'
 import { stageSubPath } from '../../../node-agent/pods/volumes/sub-path.ts'
 import { connectAsMachine } from '../../support/api/machine-client.ts'

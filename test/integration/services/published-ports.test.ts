@@ -25,7 +25,7 @@ const WAIT = { timeoutMs: 30_000 }
 const PORT = 2525
 const NODE_PORT = 30_025
 const EXTERNAL_IP = '10.78.0.1'
-const UPGRADE_SCRIPT = join(import.meta.dirname, '../../../manifests/install/upgrade-host.sh')
+const UPGRADE_SCRIPT = join(import.meta.dirname, '../../../bin/install/files/upgrade-host.sh')
 const CLUSTER_IP = '10.96.1.1'
 /** The route to another machine's pods, by backend. */
 const ROUTES = { vxlan: /dev flannel\.1/, 'host-gw': /via 10\.77\.0\.1\d dev eth0/, wireguard: /dev flannel\.wg/ }

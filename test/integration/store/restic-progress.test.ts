@@ -3,7 +3,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { restic } from '../../../lib/restic/run.ts'
+import { restic } from '../../../lib/domain/restic/run.ts'
 import { startRestServer } from '../../support/backups/backup-repository.ts'
 import { overlayPackages } from '../../support/lab/debian-packages.ts'
 import { suiteOf } from '../../support/requirements.ts'

@@ -1,8 +1,8 @@
 /** Tries credentials against a server. */
 import { once } from 'node:events'
 import { get } from 'node:https'
+import { CLIENT_CONFIG_PATH } from '../../../lib/client/client-config.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
-import { CLIENT_CONFIG_PATH } from '../../../lib/server-api/client-config.ts'
 import type { TestServer } from '../../support/api/api-server.ts'
 
 /** The token in a kubeconfig or a join command. */

@@ -3,7 +3,6 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { ControlPlane } from '../../../api-server/http/routes/control-plane.ts'
-import { ACCEPT_EMPTY } from '../../../crds/backup/empty-backups.ts'
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import {
   BackupPolicy,
@@ -17,6 +16,7 @@ import {
 } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import type { CopyStatus } from '../../../crds/machine/data-copy.ts'
+import { ACCEPT_EMPTY } from '../../../lib/domain/backups/empty-backups.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { type KubectlOptions, recentKubectl } from '../../support/clients/kubectl.ts'

@@ -3,16 +3,16 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { AdmissionPlugin } from '../../../api-server/registry/admission.ts'
+import { ClusterRoleBinding, Machine, Namespace, RoleBinding, Secret, ServiceAccount } from '../../../crds/index.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
 import {
   CA_ROTATION_SECRET,
   encodeCaRotation,
   FORCE_FINISH_ANNOTATION,
   readCaRotation,
   type Stage,
-} from '../../../crds/access/ca-rotation.ts'
-import { ClusterRoleBinding, Machine, Namespace, RoleBinding, Secret, ServiceAccount } from '../../../crds/index.ts'
-import type { Kind } from '../../../crds/kind/kind.ts'
-import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
+} from '../../../lib/domain/access/ca-rotation.ts'
+import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { recentKubectl } from '../../support/clients/kubectl.ts'

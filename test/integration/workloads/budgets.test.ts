@@ -6,7 +6,7 @@ import { Pod, PodDisruptionBudget, ReplicaSet } from '../../../crds/kubernetes/i
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
+import { isUnitAvailable } from '../../../lib/domain/workloads/unit-state.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { Deployment, Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
-import { UNMOUNTED_IMAGE_VOLUME } from '../../../lib/workloads/container-files.ts'
+import { UNMOUNTED_IMAGE_VOLUME } from '../../../lib/domain/workloads/container-files.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 

@@ -5,7 +5,7 @@ import { Deployment, Pod, PodDisruptionBudget } from '../../../crds/kubernetes/i
 import { PriorityClass } from '../../../crds/kubernetes/quota.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
-import { awaitsReplacement, REPLACEMENT_WAIT_MS } from '../../../lib/workloads/replacement.ts'
+import { awaitsReplacement, REPLACEMENT_WAIT_MS } from '../../../lib/domain/workloads/replacement.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { createDisruptedJob } from '../../support/objects/disrupted-job.ts'

@@ -1,8 +1,8 @@
 /** Models systemd during one boot. A service is `ExecStart=/bin/app WORKLOAD VERSION`, and outlives the agent. */
 import { EventEmitter, on } from 'node:events'
 import { join } from 'node:path'
-import { STATE_ROOT } from '../../../crds/backup/state-directories.ts'
-import { EMPTY_UNIT_FACTS, type ObservedUnit } from '../../../lib/agent-api/observed-unit.ts'
+import { EMPTY_UNIT_FACTS, type ObservedUnit } from '../../../lib/domain/agent-api/observed-unit.ts'
+import { STATE_ROOT } from '../../../lib/domain/backups/state-directories.ts'
 import type { Outcome, UnitDriver, UnitFile } from '../../../node-agent/units/driver.ts'
 import { withSortedDropIns } from '../../../node-agent/units/unit-directory.ts'
 import { elapse, kernel, rejectUnmodeled } from '../runtime/kernel.ts'

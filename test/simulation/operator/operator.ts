@@ -1,8 +1,8 @@
 /** The users of a fleet, their workloads, and their operations on machines. */
 import { Machine } from '../../../crds/index.ts'
 import type { DrainRequest, DrainStatus } from '../../../crds/machine/drain-fields.ts'
-import { activeRequest, requestStatus } from '../../../crds/machine/drain-request.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { activeRequest, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
 import type { Fleet } from '../fleet/fleet.ts'
 import type { Task } from '../fleet/model.ts'

@@ -1,7 +1,7 @@
 /** Starts a fleet with a tenant and a backup repository. */
 import { REPOSITORY_NAME, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
 import { BackupRepository, Machine, Namespace, RoleBinding, Secret } from '../../../crds/index.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { type Fleet, MACHINE_NAMES } from '../fleet/fleet.ts'
 import { NAMESPACE } from './manifests.ts'
 import { Operator } from './operator.ts'

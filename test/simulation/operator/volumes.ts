@@ -3,7 +3,7 @@ import { isFinished as isBackupFinished } from '../../../crds/backup/volume-back
 import { DataCopy, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
 import { isFinished, type TransferStatus, transferOperation } from '../../../crds/machine/volume-transfer.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { type Copy, copiesOf, isKept } from '../../../lib/data-copies/copies.ts'
+import { type Copy, copiesOf, isKept } from '../../../lib/domain/data-copies/copies.ts'
 import { randomUUID } from '../substitutes/crypto.ts'
 import type { Stateful } from './stateful.ts'
 import { specPatch } from './user.ts'

@@ -3,7 +3,7 @@
  * `test/faults/data/copies/operations.test.ts` runs them through the CLI on real machines.
  */
 import assert from 'node:assert/strict'
-import { findCurrent } from '../../../lib/data-copies/copies.ts'
+import { findCurrent } from '../../../lib/domain/data-copies/copies.ts'
 import type { Operator } from '../operator/operator.ts'
 import { ClaimWorkload, type Stateful, UnitWorkload } from '../operator/stateful.ts'
 import {

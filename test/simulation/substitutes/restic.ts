@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import type { BackupStatus } from '../../../crds/backup/volume-backup.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
-import type { RestoredDirectory } from '../../../lib/restic/restore.ts'
+import type { RestoredDirectory } from '../../../lib/domain/restic/restore.ts'
 import { aborted } from '../../../lib/time/clock.ts'
 import { formatSnapshotTime, type Job } from '../../../node-agent/backups/job.ts'
 import { activeFleet } from '../fleet/active.ts'

@@ -1,5 +1,5 @@
 /** Injects the crash of a step, and records what the fleet must achieve before its host is repaired. */
-import type { FleetReport } from '../../../lib/diagnosis/report.ts'
+import type { FleetReport } from '../../../lib/domain/diagnosis/report.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { POWER_CUT } from '../../faults/failover/site/outage.ts'
 import type { Injector } from '../faults.ts'

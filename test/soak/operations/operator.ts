@@ -1,8 +1,8 @@
 /** Runs the commands of one step as an operator would, and records their results and effects. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Machine } from '../../../crds/machine/machine.ts'
+import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { Random } from '../../support/inputs/random.ts'
 import type { DeployedName, StoreName } from './applications.ts'
 import type { Check } from './checks/index.ts'

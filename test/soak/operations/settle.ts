@@ -1,8 +1,8 @@
 /** Waits after a step until every application answers through every machine, and Flotilla reports nothing to wait for. */
 
-import { REPEATED_CRASHES } from '../../../crds/machine/host-crash.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { type FleetReport, formatRef } from '../../../lib/diagnosis/report.ts'
+import { type FleetReport, formatRef } from '../../../lib/domain/diagnosis/report.ts'
+import { REPEATED_CRASHES } from '../../../lib/domain/machines/host-crash.ts'
 import { APPLICATIONS, SHOP, STORES, VOLUMES } from './applications.ts'
 import { backUp } from './kinds/data.ts'
 import { type Operator, patienceMs } from './operator.ts'

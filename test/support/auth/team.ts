@@ -1,7 +1,7 @@
 /** Users of a test server or fleet, created as an administrator would create them. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
+import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
 import { runCommand } from '../clients/cli.ts'
 import { tempDir } from '../temp-dir.ts'
 

@@ -1,7 +1,7 @@
 /** Takes backups with the agent's code, without a fleet. */
 import { randomUUID } from 'node:crypto'
 import { type BackupStatus, sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import type { Repository } from '../../../lib/restic/repository.ts'
+import type { Repository } from '../../../lib/domain/restic/repository.ts'
 import type { Job, Member } from '../../../node-agent/backups/job.ts'
 import { takeBackups } from '../../../node-agent/backups/take.ts'
 import type { Target } from '../../../node-agent/backups/target.ts'

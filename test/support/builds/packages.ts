@@ -15,7 +15,15 @@ const BUILD_TIMEOUT_MS = 300_000
  * The inputs of a package besides the bundle and Node.js. The manual is left out, so that editing a page rebuilds
  * nothing. A test that reads the installed manual must build its own package.
  */
-const PACKAGE_INPUTS = ['dist/console', 'prebuilds', 'manifests', 'bin/scripts', 'package.json', 'LICENSE']
+const PACKAGE_INPUTS = [
+  'dist/console',
+  'dist/files',
+  'prebuilds',
+  'manifests',
+  'bin/scripts',
+  'package.json',
+  'LICENSE',
+]
 const BUNDLE_FILE = /\.(?:js|json|txt)$/
 
 /** Optimizes a package for build speed instead of size. */

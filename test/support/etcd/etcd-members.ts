@@ -1,4 +1,4 @@
-import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
+import type { MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
 
 /** One member per character, on the hosts m1 (10.0.0.1), m2 and so on: `+` is healthy, `-` dead, and `n` new. */
 export function etcdMembers(states: string): MemberReport[] {

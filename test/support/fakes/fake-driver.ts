@@ -3,7 +3,7 @@
  * sleep, true, false, echo, and sh -c with those and `exit N`. Any other path is a missing executable.
  */
 import pino, { type Logger } from 'pino'
-import type { LogLine } from '../../../lib/agent-api/journal-entry.ts'
+import type { LogLine } from '../../../lib/domain/agent-api/journal-entry.ts'
 import type { JournalOptions, UnitDriver, UnitFile } from '../../../node-agent/units/driver.ts'
 import {
   LaunchError,

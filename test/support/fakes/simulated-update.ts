@@ -1,6 +1,6 @@
 /** Simulates the agent's update logic, one step per call. */
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { wantsReboot } from '../../../crds/update-policy/reboot-locks.ts'
+import { wantsReboot } from '../../../lib/domain/update/reboot-locks.ts'
 
 type Status = NonNullable<Machine['status']>
 type Update = NonNullable<Status['update']>

@@ -1,9 +1,9 @@
 /** Debian hosts as the upgrade controller sees them. An installation runs until the test finishes it. */
 import type { HostCalls } from '../../../controllers/update/upgrade/host-step.ts'
 import type { UpgradePackage, UpgradeSpec } from '../../../crds/upgrade/upgrade.ts'
-import { readTrialSettings } from '../../../lib/update/health-gates.ts'
-import type { Attempt, Installation } from '../../../lib/upgrade/facts.ts'
-import type { HostName } from '../../../lib/upgrade/hosts.ts'
+import { readTrialSettings } from '../../../lib/domain/update/health-gates.ts'
+import type { Attempt, Installation } from '../../../lib/domain/upgrade/facts.ts'
+import type { HostName } from '../../../lib/domain/upgrade/hosts.ts'
 
 interface FakeHost {
   installed: Installation

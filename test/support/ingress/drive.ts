@@ -1,7 +1,7 @@
 /** Creates Ingresses on a stage, and waits for their effects. */
 import { Event, Secret } from '../../../crds/kubernetes/index.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
-import type * as builtIn from '../../../lib/ingress/class.ts'
+import type * as builtIn from '../../../lib/domain/ingress/class.ts'
 import { until } from '../until.ts'
 import { send } from './objects.ts'
 import { ADDRESS, type Stage } from './stage.ts'

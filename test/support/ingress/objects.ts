@@ -3,7 +3,7 @@ import { request as httpRequest, type IncomingHttpHeaders } from 'node:http'
 import { request as httpsRequest, type RequestOptions } from 'node:https'
 import { text } from 'node:stream/consumers'
 import type { TLSSocket } from 'node:tls'
-import type { Ingress } from '../../../lib/ingress/class.ts'
+import type { Ingress } from '../../../lib/domain/ingress/class.ts'
 
 type Spec = NonNullable<Ingress['spec']>
 

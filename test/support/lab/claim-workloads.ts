@@ -2,7 +2,7 @@
 import { PersistentVolume, PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { isActive, isReady } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isReady } from '../../../lib/domain/workloads/pod-state.ts'
 import { buildHostMountedPod } from '../pods/host-mounted-pod.ts'
 import { until } from '../until.ts'
 

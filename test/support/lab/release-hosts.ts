@@ -43,6 +43,7 @@ export async function on(host: Machine, script: string): Promise<string> {
 /** Lays out the files of a built tree like the archive. */
 const COPY_BUILD = `mkdir -p "$OUT/flotilla/dist"
 cp -r dist/*.js dist/package.json dist/console "$OUT/flotilla/dist"
+[ ! -d dist/files ] || cp -r dist/files "$OUT/flotilla/dist"
 cp -r manifests prebuilds "$OUT/flotilla"
 printf '#!/bin/sh\\nexec ${NODE} /var/opt/flotilla/dist/flotilla.js "$@"\\n' >"$OUT/flotilla/flotilla"
 chmod +x "$OUT/flotilla/flotilla"

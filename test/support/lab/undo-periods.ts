@@ -1,7 +1,7 @@
 /** Lets the undo period of a kept copy end without waiting for seven days. */
 import { DataCopy } from '../../../crds/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import type { Copy } from '../../../lib/data-copies/copies.ts'
+import type { Copy } from '../../../lib/domain/data-copies/copies.ts'
 import { until } from '../until.ts'
 
 const LONG_AGO = '2020-01-01T00:00:00Z'

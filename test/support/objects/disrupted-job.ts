@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import type { WatchEvent } from '../../../lib/client/watch.ts'
-import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
+import { findDisruptionTarget } from '../../../lib/domain/workloads/disruption-target.ts'
 import { until } from '../until.ts'
 
 export interface DisruptedJob {

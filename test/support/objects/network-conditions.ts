@@ -2,8 +2,8 @@
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Isolation } from '../../../crds/machine/isolation-fields.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { NETWORK_READY, NETWORK_UNAVAILABLE, PEERS_REACHABLE } from '../../../crds/machine/network-isolation.ts'
 import { setCondition } from '../../../lib/controller/conditions.ts'
+import { NETWORK_READY, NETWORK_UNAVAILABLE, PEERS_REACHABLE } from '../../../lib/domain/machines/network-isolation.ts'
 
 function withCondition(machine: Machine, type: string, status: Condition['status'], reason: string): Machine {
   const conditions = setCondition(machine.status?.conditions, { type, status, reason, message: reason }, new Date(0))

@@ -1,6 +1,6 @@
 /** Archives in the format of `docker save`, of images that only sleep. */
 import { createHash } from 'node:crypto'
-import { END_OF_ARCHIVE, tarHeader, tarPadding } from '../../../lib/images/tar.ts'
+import { END_OF_ARCHIVE, tarHeader, tarPadding } from '../../../lib/domain/images/tar.ts'
 import { machineArchitecture } from '../../../node-agent/machine/facts.ts'
 import { sandboxImage } from '../../../node-agent/pods/sandbox-image.ts'
 

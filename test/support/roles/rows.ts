@@ -2,9 +2,9 @@
 
 import { rm } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
 import { DataCopy, Machine, Secret, UpdatePolicy } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
+import { TOKEN_NAMESPACE } from '../../../lib/domain/access/bootstrap-token.ts'
 import {
   deployment,
   inNamespace,

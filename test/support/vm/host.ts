@@ -87,7 +87,7 @@ function prepareHome(): void {
       .toSorted()
       .join(),
   )
-  for (const directory of ['manifests/os', 'manifests/install'])
+  for (const directory of ['bin/os/files', 'bin/install/files'])
     for (const name of readdirSync(join(ROOT, directory), { recursive: true, encoding: 'utf8' }).toSorted())
       if (statSync(join(ROOT, directory, name)).isFile()) hash.update(readFileSync(join(ROOT, directory, name)))
   const marker = join(WORK, `build-${hash.digest('hex').slice(0, 16)}`)

@@ -6,7 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { searchFleet } from '../../../api-server/http/log-search/fleet.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import type { LogWarning } from '../../../lib/logs/api.ts'
+import type { LogWarning } from '../../../lib/domain/logs/api.ts'
 
 const test = suite('log search across machines')
 

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { boundsOf, periodIn } from '../../../bin/console/page/history/period.ts'
 import { figuresOf, legendText, plottedValues } from '../../../bin/console/page/history/usage-figures.ts'
-import type { SubjectUsage } from '../../../lib/usage/api.ts'
+import type { SubjectUsage } from '../../../lib/domain/usage/api.ts'
 
 const test = suite('usage charts')
 

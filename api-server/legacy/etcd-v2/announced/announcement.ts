@@ -3,8 +3,8 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { isPodAvailable } from '../../../../lib/workloads/pod-state.ts'
-import { isServing } from '../../../../lib/workloads/unit-state.ts'
+import { isPodAvailable } from '../../../../lib/domain/workloads/pod-state.ts'
+import { isServing } from '../../../../lib/domain/workloads/unit-state.ts'
 import type { Fault } from '../projection/projection.ts'
 import { ANNOUNCE_NAMES, type AnnounceNames } from './names.ts'
 

@@ -7,8 +7,8 @@
 import { type Subnet, Subnet as SubnetKind } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { isRecord } from '../../../../crds/kind/record.ts'
-import { activeBackend, type Backend } from '../../../../crds/subnet/backend.ts'
 import { parseAddress, parseEnclosingRange, parseRange, rangeText } from '../../../../crds/subnet/ipv4-range.ts'
+import { activeBackend, type Backend } from '../../../../lib/domain/network/backend.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
 import type { Fault, KeyClass, ProjectedNode, Projection } from './projection.ts'
 

@@ -1,12 +1,12 @@
 /** Turns the arguments of `flotilla ingress dns add` into specs, and validates all of them before anything is stored. */
 
 import { DNSName, MAX_TTL_SECONDS } from '../../../../crds/dns/dns-name.ts'
-import { CREDENTIALS, parseToken, parseTsigKey } from '../../../../lib/acme/credentials.ts'
-import { findZone, isInDomain, parseServer, readZones } from '../../../../lib/acme/zones.ts'
 import { INGRESS_CLASSES } from '../../../../lib/client/resources.ts'
 import { typedClient } from '../../../../lib/client/typed-client.ts'
-import { DEFAULT_TTL_SECONDS } from '../../../../lib/dns/provider.ts'
-import { CLASS_NAME, type IngressClass } from '../../../../lib/ingress/class.ts'
+import { CREDENTIALS, parseToken, parseTsigKey } from '../../../../lib/domain/acme/credentials.ts'
+import { findZone, isInDomain, parseServer, readZones } from '../../../../lib/domain/acme/zones.ts'
+import { DEFAULT_TTL_SECONDS } from '../../../../lib/domain/dns/provider.ts'
+import { CLASS_NAME, type IngressClass } from '../../../../lib/domain/ingress/class.ts'
 import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { readKeyFile } from '../acme.ts'

@@ -11,9 +11,9 @@ import {
   type ResourceType,
   STATEFUL_SETS,
 } from '../../../../lib/client/resources.ts'
-import { type Copy, isDeletedUnused } from '../../../../lib/data-copies/copies.ts'
-import { RETENTION, STATEFUL_SET } from '../../../../lib/history/claim-retention.ts'
-import { specOf, typeKeyOf } from '../../../../lib/history/content.ts'
+import { type Copy, isDeletedUnused } from '../../../../lib/domain/data-copies/copies.ts'
+import { RETENTION, STATEFUL_SET } from '../../../../lib/domain/history/claim-retention.ts'
+import { specOf, typeKeyOf } from '../../../../lib/domain/history/content.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { warnIfForbidden } from '../../client/forbidden.ts'
 import { listObjects, readObject } from '../../client/objects.ts'

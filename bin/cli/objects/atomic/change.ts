@@ -1,7 +1,7 @@
 /** One write of an apply, and the classes of kinds that the wait and the revert tell apart. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { CRON_JOBS, PODS, UNITS } from '../../../../lib/client/resources.ts'
-import { formatRef } from '../../../../lib/diagnosis/report.ts'
+import { formatRef } from '../../../../lib/domain/diagnosis/report.ts'
 import type { Reference } from '../../client/reference.ts'
 import { hasPods, isSameType } from '../../workloads/members.ts'
 

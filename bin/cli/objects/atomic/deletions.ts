@@ -1,9 +1,9 @@
 /** Deletes objects as part of a transaction, and recreates them when it is reverted. */
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
 import { collectionPath, objectPath } from '../../../../lib/client/resources.ts'
-import { specOf } from '../../../../lib/history/content.ts'
-import { restoredObject } from '../../../../lib/history/restore.ts'
-import { fieldManagerOf } from '../../../../lib/manifests/apply-object.ts'
+import { specOf } from '../../../../lib/domain/history/content.ts'
+import { restoredObject } from '../../../../lib/domain/history/restore.ts'
+import { fieldManagerOf } from '../../../../lib/domain/manifests/apply-object.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { describeFailure } from '../../client/api.ts'
 import { readObjectIfExists } from '../../client/objects.ts'

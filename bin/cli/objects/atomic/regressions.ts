@@ -18,8 +18,8 @@ import {
   formatRef,
   type ObjectRef,
   type Problem,
-} from '../../../../lib/diagnosis/report.ts'
-import { hasSameContent, specOf } from '../../../../lib/history/content.ts'
+} from '../../../../lib/domain/diagnosis/report.ts'
+import { hasSameContent, specOf } from '../../../../lib/domain/history/content.ts'
 import { fieldEquals } from '../../../../lib/http/query.ts'
 import { readFleetReport } from '../../client/diagnosis.ts'
 import { listObjects } from '../../client/objects.ts'

@@ -1,8 +1,8 @@
 /** Tells the user how to take back a change that the revert could not. */
 import { isApiError } from '../../../../lib/client/api-error.ts'
+import { type History, REVISIONS } from '../../../../lib/client/history.ts'
 import { isPermissionDenied } from '../../../../lib/client/message-compat.ts'
 import { knownType, objectPath, qualifiedName } from '../../../../lib/client/resources.ts'
-import { type History, REVISIONS } from '../../../../lib/history/api.ts'
 import { isTransientError } from '../../client/watch.ts'
 import type { Client } from '../../workloads/members.ts'
 import type { Change } from './change.ts'

@@ -1,16 +1,16 @@
 /** Decides how to take back one write without overwriting later edits or destroying volume data. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
-import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
-import { deletesClaims, RETENTION } from '../../../../lib/history/claim-retention.ts'
+import { deletesClaims, RETENTION } from '../../../../lib/domain/history/claim-retention.ts'
 import {
   assignedFields,
   hasSameContent,
   isSystemAnnotation,
   specOf,
   typeKeyOf,
-} from '../../../../lib/history/content.ts'
-import { revertFields, type Versions } from '../../../../lib/history/revert-fields.ts'
+} from '../../../../lib/domain/history/content.ts'
+import { revertFields, type Versions } from '../../../../lib/domain/history/revert-fields.ts'
+import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
 
 /** Whether an autoscaler controls the replicas, and whether that autoscaler outlasts the revert. */
 export type Autoscaling = 'none' | 'kept' | 'removed'

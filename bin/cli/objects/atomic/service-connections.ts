@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { SERVICES } from '../../../../lib/client/resources.ts'
-import type { ProbeResult } from '../../../../lib/diagnosis/report.ts'
+import type { ProbeResult } from '../../../../lib/domain/diagnosis/report.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { assess } from '../../client/diagnosis.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'

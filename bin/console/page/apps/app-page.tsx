@@ -2,7 +2,7 @@
 import { controllerOf } from '../../../../crds/kind/owners.ts'
 import { isComposeObject } from '../../../../crds/kubernetes/compose-labels.ts'
 import { collectionPath, NAMESPACES } from '../../../../lib/client/resources.ts'
-import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
+import type { FleetReport } from '../../../../lib/domain/diagnosis/report.ts'
 import { Empty, StateMark } from '../components/indicators.tsx'
 import { Title } from '../components/shell.tsx'
 import { useFleetReport } from '../data/diagnosis.ts'

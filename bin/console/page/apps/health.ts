@@ -1,5 +1,5 @@
 /** The health of an application, which is all that runs in one namespace. Pure. */
-import { type FleetReport, isStoreOutage, type Notice, type Problem } from '../../../../lib/diagnosis/report.ts'
+import { type FleetReport, isStoreOutage, type Notice, type Problem } from '../../../../lib/domain/diagnosis/report.ts'
 import { pluralize } from '../components/indicators.tsx'
 import type { State } from '../format/states.ts'
 

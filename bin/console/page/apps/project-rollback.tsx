@@ -5,7 +5,7 @@ import {
   ROLLBACK_PATH,
   type RollbackRequest,
   type RollbackResult,
-} from '../../../../lib/server-api/project-commands.ts'
+} from '../../../../lib/domain/server-api/project-commands.ts'
 import { Confirm } from '../components/confirm.tsx'
 import { call } from '../data/api.ts'
 import { useLoaded } from '../data/loaded.ts'

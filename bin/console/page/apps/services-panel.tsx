@@ -2,7 +2,7 @@
 import type { ComponentChildren } from 'preact'
 import type { Pod, Service } from '../../../../crds/kubernetes/index.ts'
 import { collectionPath } from '../../../../lib/client/resources.ts'
-import type { Problem } from '../../../../lib/diagnosis/report.ts'
+import type { Problem } from '../../../../lib/domain/diagnosis/report.ts'
 import { abbreviateList } from '../../../../lib/util/text.ts'
 import { StateMark } from '../components/indicators.tsx'
 import { Grid, Panel } from '../components/panels.tsx'

@@ -1,11 +1,11 @@
 /** An application's claims, each with its last backup and restore test. */
 import type { RestoreTest } from '../../../../crds/backup/restore-test.ts'
-import { findUnresolvedFailure, testHistory } from '../../../../crds/backup/restore-test-history.ts'
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
 import type { PersistentVolumeClaim } from '../../../../crds/kubernetes/index.ts'
 import { usedBytes } from '../../../../crds/machine/volume-directories.ts'
 import { collectionPath, RESTORE_TESTS } from '../../../../lib/client/resources.ts'
-import type { Problem } from '../../../../lib/diagnosis/report.ts'
+import { findUnresolvedFailure, testHistory } from '../../../../lib/domain/backups/restore-test-history.ts'
+import type { Problem } from '../../../../lib/domain/diagnosis/report.ts'
 import { formatBytes } from '../../../../lib/util/quantities.ts'
 import { Actions } from '../components/actions.tsx'
 import { StateMark } from '../components/indicators.tsx'

@@ -1,7 +1,7 @@
 /** Renders the diagnosis that `flotilla why` prints. */
 import type { ComponentChildren } from 'preact'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { type Assessment, type Cause, CONTROL_PLANE, type ObjectRef } from '../../../../lib/diagnosis/report.ts'
+import { type Assessment, type Cause, CONTROL_PLANE, type ObjectRef } from '../../../../lib/domain/diagnosis/report.ts'
 import { useAssessment, useEvidence, usePlacement } from '../data/diagnosis.ts'
 import { useThrottled } from '../data/throttle.ts'
 import { availabilityState, type Tone } from '../format/states.ts'

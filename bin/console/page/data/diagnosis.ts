@@ -1,5 +1,5 @@
 /** Polls the API server's diagnosis, which `flotilla status` and `flotilla why` print too. */
-import { gatherEvidence } from '../../../../lib/diagnosis/evidence.ts'
+import { gatherEvidence } from '../../../../lib/domain/diagnosis/evidence.ts'
 import {
   type Assessment,
   type Cause,
@@ -7,7 +7,7 @@ import {
   type FleetReport,
   type ObjectRef,
   type ObjectReport,
-} from '../../../../lib/diagnosis/report.ts'
+} from '../../../../lib/domain/diagnosis/report.ts'
 import { call, readText } from './api.ts'
 import { type Loaded, useLoaded, usePolled } from './loaded.ts'
 

@@ -1,6 +1,6 @@
 /** The user's namespaces, and whether backups can be taken. */
 import { signal } from '@preact/signals'
-import { USER_CONTEXT_PATH, type UserContext } from '../../../../lib/server-api/user-context.ts'
+import { USER_CONTEXT_PATH, type UserContext } from '../../../../lib/domain/server-api/user-context.ts'
 import { call } from './api.ts'
 import { usePolled } from './loaded.ts'
 

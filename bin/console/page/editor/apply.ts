@@ -8,7 +8,7 @@ import {
   type ResourceType,
   typeOfObject,
 } from '../../../../lib/client/resources.ts'
-import { applyObject, withDefaultNamespace } from '../../../../lib/manifests/apply-object.ts'
+import { applyObject, withDefaultNamespace } from '../../../../lib/domain/manifests/apply-object.ts'
 import { RequestError, requests } from '../data/api.ts'
 import { hrefOfObject } from '../hrefs.ts'
 import type { Mark, ParsedManifest } from './manifest.ts'

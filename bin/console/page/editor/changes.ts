@@ -3,8 +3,8 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { isRecord, ownField } from '../../../../crds/kind/record.ts'
 import { LAST_APPLIED } from '../../../../crds/kubernetes/well-known-keys.ts'
+import { type Json, threeWayPatch } from '../../../../lib/domain/manifests/apply-object.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
-import { type Json, threeWayPatch } from '../../../../lib/manifests/apply-object.ts'
 
 /** Strips the fields that the server manages. */
 export function editableFields(object: ApiObject): ApiObject {

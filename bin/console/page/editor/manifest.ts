@@ -1,10 +1,14 @@
 /** Parses the editor's text into objects and maps errors to line numbers. */
 import { type Document, isMap, isScalar, isSeq, type LineCounter } from 'yaml'
+import { isComposeFile } from '../../../../lib/domain/manifests/compose-file.ts'
+import {
+  type Manifest,
+  type ManifestError,
+  parseDocumentObjects,
+} from '../../../../lib/domain/manifests/manifest-text.ts'
+import { isUnitFile, unitOfFile } from '../../../../lib/domain/manifests/unit-file.ts'
 import { documentToJson } from '../../../../lib/encoding/yaml.ts'
 import { type Budget, composeDocuments } from '../../../../lib/encoding/yaml-documents.ts'
-import { isComposeFile } from '../../../../lib/manifests/compose-file.ts'
-import { type Manifest, type ManifestError, parseDocumentObjects } from '../../../../lib/manifests/manifest-text.ts'
-import { isUnitFile, unitOfFile } from '../../../../lib/manifests/unit-file.ts'
 
 export interface Mark {
   /** 1-based. */

@@ -1,5 +1,5 @@
 /** Derives the displayed state of a unit, machine or pod from its Table row. */
-import type { Extent } from '../../../../lib/diagnosis/report.ts'
+import type { Extent } from '../../../../lib/domain/diagnosis/report.ts'
 
 /** Determines a state's shape and color. */
 export type Tone = 'well' | 'working' | 'warning' | 'broken' | 'unknown' | 'quiet'

@@ -1,6 +1,6 @@
 /** How timeline entries appear in lists and on charts. */
-import type { TimelineEntry } from '../../../../lib/timeline/api.ts'
-import { observedIntervals } from '../../../../lib/timeline/periods.ts'
+import type { TimelineEntry } from '../../../../lib/domain/timeline/api.ts'
+import { observedIntervals } from '../../../../lib/domain/timeline/periods.ts'
 import type { Mark } from '../data/history.ts'
 import type { State } from '../format/states.ts'
 import { sanitizeLine } from '../format/text.ts'

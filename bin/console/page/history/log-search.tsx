@@ -1,7 +1,7 @@
 /** Searches the logs of current and deleted pods on the server. The search text is kept in the URL. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
-import { LOGS_PATH, type LogQuery, type LogRecord, type LogWarning } from '../../../../lib/logs/api.ts'
+import { LOGS_PATH, type LogQuery, type LogRecord, type LogWarning } from '../../../../lib/domain/logs/api.ts'
 import '../components/log.css'
 import { Empty, pluralize } from '../components/indicators.tsx'
 import { LogBox } from '../components/log-box.tsx'

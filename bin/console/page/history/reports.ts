@@ -1,6 +1,6 @@
 /** Polls the usage history and the timeline. */
-import { TIMELINE_PATH, type TimelineReport } from '../../../../lib/timeline/api.ts'
-import { USAGE_PATH, type UsageQuery, type UsageReport } from '../../../../lib/usage/api.ts'
+import { TIMELINE_PATH, type TimelineReport } from '../../../../lib/domain/timeline/api.ts'
+import { USAGE_PATH, type UsageQuery, type UsageReport } from '../../../../lib/domain/usage/api.ts'
 import { call } from '../data/api.ts'
 import { type Loaded, usePolled } from '../data/loaded.ts'
 import { historyUrl, type Period } from './period.ts'

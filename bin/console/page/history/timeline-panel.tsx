@@ -1,7 +1,7 @@
 /** The problems, deployments, reboots and failovers of a period, newest first. */
 import { useState } from 'preact/hooks'
-import type { TimelineEntry, TimelineReport } from '../../../../lib/timeline/api.ts'
-import { observedMs } from '../../../../lib/timeline/periods.ts'
+import type { TimelineEntry, TimelineReport } from '../../../../lib/domain/timeline/api.ts'
+import { observedMs } from '../../../../lib/domain/timeline/periods.ts'
 import { hrefOfRef, ObjectLink } from '../components/explanation.tsx'
 import { formatCount, pluralize, StateMark } from '../components/indicators.tsx'
 import { Panel } from '../components/panels.tsx'

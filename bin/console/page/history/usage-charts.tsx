@@ -1,7 +1,7 @@
 /** Up to seven days of usage, with the timeline's entries marked. The charts share a cursor, and dragging zooms in. */
 import { useMemo, useState } from 'preact/hooks'
-import type { TimelineEntry } from '../../../../lib/timeline/api.ts'
-import type { UsageReport } from '../../../../lib/usage/api.ts'
+import type { TimelineEntry } from '../../../../lib/domain/timeline/api.ts'
+import type { UsageReport } from '../../../../lib/domain/usage/api.ts'
 import { abbreviateList } from '../../../../lib/util/text.ts'
 import { Panel } from '../components/panels.tsx'
 import type { PlotData } from '../components/plot.ts'

@@ -1,5 +1,5 @@
 /** Arranges a usage report into charts. */
-import type { SubjectUsage, UsageField, UsageReport } from '../../../../lib/usage/api.ts'
+import type { SubjectUsage, UsageField, UsageReport } from '../../../../lib/domain/usage/api.ts'
 import { formatBytes, formatCpu } from '../../../../lib/util/quantities.ts'
 import type { Series } from '../data/history.ts'
 

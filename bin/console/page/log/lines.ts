@@ -1,6 +1,6 @@
 /** The page's buffer of merged log lines: ordering, size limits, search and layout. */
 
-import { sortBatchesByTime } from '../../../../lib/agent-api/journal-entry.ts'
+import { sortBatchesByTime } from '../../../../lib/domain/agent-api/journal-entry.ts'
 import { binarySearch } from '../../../../lib/util/binary-search.ts'
 import { MAX_SHOWN, widthsOf } from './text.ts'
 

@@ -1,5 +1,5 @@
 /** Request URLs and line parsing for systemd journals and container logs. */
-import { parseEntry } from '../../../../lib/agent-api/journal-entry.ts'
+import { parseEntry } from '../../../../lib/domain/agent-api/journal-entry.ts'
 import { type LogLine, lineOf } from './lines.ts'
 
 export interface LogSource {

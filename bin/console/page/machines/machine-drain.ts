@@ -4,7 +4,7 @@ import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { findDrainGroups, isDraining } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { classifyPods, podName } from '../../../../lib/workloads/draining-pods.ts'
+import { classifyPods, podName } from '../../../../lib/domain/workloads/draining-pods.ts'
 
 interface BlockedWorkload {
   readonly name: string

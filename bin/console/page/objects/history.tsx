@@ -1,6 +1,5 @@
 /** The revisions of an object with their diffs, and undo. The server computes the diffs and masks Secret values. */
 import { useState } from 'preact/hooks'
-import { objectPath, type ResourceType } from '../../../../lib/client/resources.ts'
 import {
   type FieldChange,
   type History,
@@ -8,7 +7,8 @@ import {
   type Revision,
   UNDO,
   type UndoResult,
-} from '../../../../lib/history/api.ts'
+} from '../../../../lib/client/history.ts'
+import { objectPath, type ResourceType } from '../../../../lib/client/resources.ts'
 import { Confirm } from '../components/confirm.tsx'
 import { DiffLines } from '../components/diff-lines.tsx'
 import { Empty } from '../components/indicators.tsx'

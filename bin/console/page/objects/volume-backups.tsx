@@ -1,18 +1,19 @@
 /** The backups and restore tests of a claim or Unit. */
-import { describeEmptiness, findSuddenlyEmpty } from '../../../../crds/backup/empty-backups.ts'
+
 import { isBackupOf } from '../../../../crds/backup/replica-backups.ts'
 // Only types: the modules of the kinds load zod, which the page's Content-Security-Policy does not allow.
 import type { RestoreTest } from '../../../../crds/backup/restore-test.ts'
+import type { BackupSource, VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { usedBytes } from '../../../../crds/machine/volume-directories.ts'
+import { collectionPath, RESTORE_TESTS } from '../../../../lib/client/resources.ts'
+import { describeEmptiness, findSuddenlyEmpty } from '../../../../lib/domain/backups/empty-backups.ts'
 import {
   findUnresolvedFailure,
   isTestFinished,
   lastTestSuccessTime,
   testHistory,
-} from '../../../../crds/backup/restore-test-history.ts'
-import type { BackupSource, VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
-import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { usedBytes } from '../../../../crds/machine/volume-directories.ts'
-import { collectionPath, RESTORE_TESTS } from '../../../../lib/client/resources.ts'
+} from '../../../../lib/domain/backups/restore-test-history.ts'
 import { formatBytes } from '../../../../lib/util/quantities.ts'
 import { Actions } from '../components/actions.tsx'
 import { timeColumn } from '../components/columns.tsx'

@@ -1,5 +1,5 @@
 /** Counts by state, each linking to the filtered list. */
-import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
+import type { FleetReport } from '../../../../lib/domain/diagnosis/report.ts'
 import { formatCount, pluralize, Shape } from '../components/indicators.tsx'
 import type { Feed } from '../data/feed.ts'
 import { BY_STATE, type ListName } from '../data/lists.ts'

@@ -1,7 +1,7 @@
 /** Start page: the fleet's problems, totals, machines and recent activity. */
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
-import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
+import type { FleetReport } from '../../../../lib/domain/diagnosis/report.ts'
 import { abbreviateList } from '../../../../lib/util/text.ts'
 import { Actions } from '../components/actions.tsx'
 import { Empty, formatCount, Shape, StateMark } from '../components/indicators.tsx'

@@ -1,5 +1,5 @@
 /** The problems that the diagnosis reports, each with its root cause and its most likely fix. */
-import type { Cause, FleetReport, Notice, Problem } from '../../../../lib/diagnosis/report.ts'
+import type { Cause, FleetReport, Notice, Problem } from '../../../../lib/domain/diagnosis/report.ts'
 import { Actions } from '../components/actions.tsx'
 import { Evidence, hrefOfRef, ObjectLink } from '../components/explanation.tsx'
 import { formatCount, Shape } from '../components/indicators.tsx'

@@ -1,6 +1,6 @@
 /** Parses the Events in which the API server records users' changes (source `people`). */
 import type { Event } from '../../../../crds/kubernetes/event.ts'
-import type { ObjectRef } from '../../../../lib/diagnosis/report.ts'
+import type { ObjectRef } from '../../../../lib/domain/diagnosis/report.ts'
 import { groupOf } from '../kinds.ts'
 
 const USER = 'flotilla.dev/user'

@@ -1,9 +1,13 @@
 /** Restarts a unit or the instances of a set in place, like `flotilla restart`. */
 
-import { maxUnavailableOf } from '../../../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { findUnfinishedRestart, isRestartAdvancing, type SetAction } from '../../../../crds/unit/unit-restart.ts'
-import type { ActionResponse } from '../../../../lib/agent-api/observed-unit.ts'
+import type { ActionResponse } from '../../../../lib/domain/agent-api/observed-unit.ts'
+import { maxUnavailableOf } from '../../../../lib/domain/workloads/max-unavailable.ts'
+import {
+  findUnfinishedRestart,
+  isRestartAdvancing,
+  type SetAction,
+} from '../../../../lib/domain/workloads/unit-restart-request.ts'
 import type { Action } from '../components/actions.tsx'
 import { call } from '../data/api.ts'
 

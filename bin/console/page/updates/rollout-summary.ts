@@ -1,13 +1,13 @@
 /** Summarizes a rollout: progress, reboot lock holders, failures and waiting machines. */
 
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { type Grant, holderOf, rebootLocksOf, wantsReboot } from '../../../../crds/update-policy/reboot-locks.ts'
-import { releaseOf } from '../../../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
-import { summarizeUpdate } from '../../../../lib/diagnosis/update.ts'
-import { coversRelease, getUpdateState, releaseName, type UpdateState } from '../../../../lib/update/members.ts'
-import { assignMachines } from '../../../../lib/update/reboot-membership.ts'
-import { reachedIn, stagesOf } from '../../../../lib/update/stages.ts'
+import { summarizeUpdate } from '../../../../lib/domain/diagnosis/update.ts'
+import { coversRelease, getUpdateState, releaseName, type UpdateState } from '../../../../lib/domain/update/members.ts'
+import { type Grant, holderOf, rebootLocksOf, wantsReboot } from '../../../../lib/domain/update/reboot-locks.ts'
+import { assignMachines } from '../../../../lib/domain/update/reboot-membership.ts'
+import { releaseOf } from '../../../../lib/domain/update/release.ts'
+import { reachedIn, stagesOf } from '../../../../lib/domain/update/stages.ts'
 import type { State, Tone } from '../format/states.ts'
 
 type Policy = Readonly<UpdatePolicy>

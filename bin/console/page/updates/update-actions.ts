@@ -1,10 +1,10 @@
 /** Rollout actions, equivalent to the `flotilla update` commands. */
 
-import { rebootLocksOf } from '../../../../crds/update-policy/reboot-locks.ts'
-import { releaseOf } from '../../../../crds/update-policy/release.ts'
-import { rollbackApproval } from '../../../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
-import { ROLLOUT_ACTIONS, type Step } from '../../../../lib/update/rollout-actions.ts'
+import { rollbackApproval } from '../../../../lib/domain/update/approvals.ts'
+import { rebootLocksOf } from '../../../../lib/domain/update/reboot-locks.ts'
+import { releaseOf } from '../../../../lib/domain/update/release.ts'
+import { ROLLOUT_ACTIONS, type Step } from '../../../../lib/domain/update/rollout-actions.ts'
 import type { Action } from '../components/actions.tsx'
 import { patchWithRetry } from '../data/patch-with-retry.ts'
 

@@ -3,7 +3,7 @@
 import { quantityNumber } from '../../../../crds/kind/quantity.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
-import { explainUpdate } from '../../../../lib/diagnosis/update.ts'
+import { explainUpdate } from '../../../../lib/domain/diagnosis/update.ts'
 import { formatBytes } from '../../../../lib/util/quantities.ts'
 import { Panel } from '../components/panels.tsx'
 import { sanitizeLine } from '../format/text.ts'

@@ -1,5 +1,5 @@
 /** What the loss of a machine would do, as `flotilla simulate failure` prints it. */
-import { describeImpact, SIMULATION_PATH, type SimulationReport } from '../../../../lib/workloads/simulation.ts'
+import { describeImpact, SIMULATION_PATH, type SimulationReport } from '../../../../lib/domain/workloads/simulation.ts'
 import { Facts, Panel } from '../components/panels.tsx'
 import { call } from '../data/api.ts'
 import { useLoaded } from '../data/loaded.ts'

@@ -5,7 +5,7 @@ import type { Machine as MachineObject } from '../../../../crds/machine/machine.
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
-import { findUpdatePolicy } from '../../../../lib/diagnosis/update.ts'
+import { findUpdatePolicy } from '../../../../lib/domain/diagnosis/update.ts'
 import { fieldEquals } from '../../../../lib/http/query.ts'
 import { Actions } from '../components/actions.tsx'
 import { Explanation } from '../components/explanation.tsx'

@@ -1,8 +1,8 @@
 /** Applies pasted or dropped multi-document YAML, or a systemd unit file. */
 import { useState } from 'preact/hooks'
+import { isUnitFile, unitOfFile } from '../../../../lib/domain/manifests/unit-file.ts'
 import { decodeText } from '../../../../lib/encoding/text-encoding.ts'
 import { toYaml } from '../../../../lib/encoding/yaml.ts'
-import { isUnitFile, unitOfFile } from '../../../../lib/manifests/unit-file.ts'
 import { Confirm } from '../components/confirm.tsx'
 import { pluralize } from '../components/indicators.tsx'
 import { Title } from '../components/shell.tsx'

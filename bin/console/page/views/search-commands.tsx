@@ -3,7 +3,7 @@
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
-import { findUpdatePolicy } from '../../../../lib/diagnosis/update.ts'
+import { findUpdatePolicy } from '../../../../lib/domain/diagnosis/update.ts'
 import { type Action, Actions } from '../components/actions.tsx'
 import { BY_MACHINE, BY_SET, useFeed } from '../data/feeds.ts'
 import { useObject, useObjects } from '../data/objects.ts'

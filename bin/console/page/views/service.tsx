@@ -2,8 +2,8 @@
 
 import type { EndpointSlice, Pod, Service as ServiceObject } from '../../../../crds/kubernetes/index.ts'
 import { collectionPath, ENDPOINT_SLICES, NETWORK_POLICIES } from '../../../../lib/client/resources.ts'
-import { type Policy, selectIngressPolicies } from '../../../../lib/diagnosis/network-policy.ts'
-import { listReadyEndpoints, type ReadyEndpoint } from '../../../../lib/diagnosis/report.ts'
+import { type Policy, selectIngressPolicies } from '../../../../lib/domain/diagnosis/network-policy.ts'
+import { listReadyEndpoints, type ReadyEndpoint } from '../../../../lib/domain/diagnosis/report.ts'
 import { Actions } from '../components/actions.tsx'
 import { Explanation } from '../components/explanation.tsx'
 import { Grid, labelChips, Panel } from '../components/panels.tsx'

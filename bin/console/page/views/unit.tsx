@@ -1,8 +1,8 @@
 /** Detail view of a unit or a set. */
 import { useMemo, useState } from 'preact/hooks'
-import { stateDirectories } from '../../../../crds/backup/state-directories.ts'
 import type { Unit as UnitObject } from '../../../../crds/unit/unit.ts'
 import { INSTANCE_OF, isParent } from '../../../../crds/unit/unit-set.ts'
+import { stateDirectories } from '../../../../lib/domain/backups/state-directories.ts'
 import { Actions } from '../components/actions.tsx'
 import { Explanation } from '../components/explanation.tsx'
 import { Graphs } from '../components/graph.tsx'

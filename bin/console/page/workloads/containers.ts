@@ -1,6 +1,6 @@
 /** State and log sources of a pod's containers. */
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
-import { isOnLostMachine, isTerminal } from '../../../../lib/workloads/pod-state.ts'
+import { isOnLostMachine, isTerminal } from '../../../../lib/domain/workloads/pod-state.ts'
 import { type State, urgencyOf } from '../format/states.ts'
 import type { LogSource } from '../log/source.ts'
 

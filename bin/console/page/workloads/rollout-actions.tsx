@@ -1,7 +1,6 @@
 /** The buttons that restart a workload and roll back its last deployment. */
 import { useState } from 'preact/hooks'
 import { PROJECT_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
-import { objectPath } from '../../../../lib/client/resources.ts'
 import {
   type History,
   REVISIONS,
@@ -9,7 +8,8 @@ import {
   UNDO,
   type UndoRequest,
   type UndoResult,
-} from '../../../../lib/history/api.ts'
+} from '../../../../lib/client/history.ts'
+import { objectPath } from '../../../../lib/client/resources.ts'
 import { type Action, Actions } from '../components/actions.tsx'
 import { Confirm } from '../components/confirm.tsx'
 import { call, patch } from '../data/api.ts'

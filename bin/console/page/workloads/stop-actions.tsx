@@ -1,7 +1,7 @@
 /** The button that stops a workload, or starts it again. */
 import { isServiceObject, SERVICE_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import { objectPath } from '../../../../lib/client/resources.ts'
-import { SERVICE_PATH, type ServiceRequest } from '../../../../lib/server-api/project-commands.ts'
+import { SERVICE_PATH, type ServiceRequest } from '../../../../lib/domain/server-api/project-commands.ts'
 import { type Action, Actions } from '../components/actions.tsx'
 import { call, patch } from '../data/api.ts'
 import { KINDS, type PageKind } from '../kinds.ts'

@@ -1,7 +1,7 @@
 /** Watches the progress of many workloads without keeping their objects. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { collectionPath } from '../../../../lib/client/resources.ts'
-import type { Problem } from '../../../../lib/diagnosis/report.ts'
+import type { Problem } from '../../../../lib/domain/diagnosis/report.ts'
 import { useFeeds } from '../data/feeds.ts'
 import { availabilityState, type State } from '../format/states.ts'
 import type { PageKind } from '../kinds.ts'

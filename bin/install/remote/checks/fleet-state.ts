@@ -1,10 +1,10 @@
 /** What the checks need to know about the fleet that the hosts join, or are about to form. */
 import type { EndpointSlice } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { hasTunnel, tunnelPort } from '../../../../crds/subnet/backend.ts'
 import { type Ipv4Range, parseRange } from '../../../../crds/subnet/ipv4-range.ts'
-import type { Network } from '../../../../crds/subnet/subnet-network.ts'
-import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
+import { hasTunnel, tunnelPort } from '../../../../lib/domain/network/backend.ts'
+import type { Network } from '../../../../lib/domain/network/subnet-network.ts'
+import type { MemberReport } from '../../../../lib/domain/server-api/control-plane.ts'
 import type { NewFleet } from '../context.ts'
 import type { RunFlotilla } from '../fleet.ts'
 import { listApiSlices, listEtcdMembers, listMachines, readPodNetwork, readServiceCidr } from '../objects.ts'

@@ -1,6 +1,6 @@
 /** Finds clones, hosts that are listed twice, and duplicate names. Pure. */
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { isMachineReady } from '../../../../lib/workloads/machine-state.ts'
+import { isMachineReady } from '../../../../lib/domain/machines/state.ts'
 import type { ExaminedHost } from './facts.ts'
 import { commandBlock, error, type Problem, warning } from './finding.ts'
 import { listMachineAddresses } from './fleet-state.ts'

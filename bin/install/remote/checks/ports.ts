@@ -1,7 +1,7 @@
 /** The ports that a host's new roles need, and whether other programs hold them. Pure. */
 
 import { isLoopback } from '../../../../api-server/managed-etcd/addresses.ts'
-import { EXCLUDE_LABEL } from '../../../../lib/ingress/machines.ts'
+import { EXCLUDE_LABEL } from '../../../../lib/domain/ingress/machines.ts'
 import type { ExaminedHost, ListeningSocket } from './facts.ts'
 import { commandBlock, error, type Problem, warning } from './finding.ts'
 import type { FleetState } from './fleet-state.ts'

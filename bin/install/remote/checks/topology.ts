@@ -1,9 +1,9 @@
 /** The hosts of the fleet after the command, and the connections between them that do not exist yet. Pure. */
 import { hostOf, isLoopback } from '../../../../api-server/managed-etcd/addresses.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
-import { findHostMachines } from '../../../../lib/server-api/membership.ts'
-import { isMachineReady } from '../../../../lib/workloads/machine-state.ts'
+import { isMachineReady } from '../../../../lib/domain/machines/state.ts'
+import type { MemberReport } from '../../../../lib/domain/server-api/control-plane.ts'
+import { findHostMachines } from '../../../../lib/domain/server-api/membership.ts'
 import type { ExaminedHost } from './facts.ts'
 import { type Endpoint, type FleetState, listMachineAddresses } from './fleet-state.ts'
 import { findConflict, listNewPorts, listTunnelPorts, type Port, type PortPurpose, tcpPort } from './ports.ts'

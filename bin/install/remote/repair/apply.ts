@@ -1,7 +1,7 @@
 /** Returns servers that are down to their etcd cluster. Uses only commands that a host with 0.4.0 also has. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { limiter } from '../../../../lib/async/limiter.ts'
-import { listMemberHosts } from '../../../../lib/server-api/membership.ts'
+import { listMemberHosts } from '../../../../lib/domain/server-api/membership.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import type { Candidate } from '../candidate.ts'
 import { runPhase, type SetupContext } from '../context.ts'

@@ -1,5 +1,5 @@
 /** Finds the repair that a host's server needs, and checks that it can succeed. Changes nothing. */
-import { listMemberHosts } from '../../../../lib/server-api/membership.ts'
+import { listMemberHosts } from '../../../../lib/domain/server-api/membership.ts'
 import type { Candidate } from '../candidate.ts'
 import { findJoinBlocker } from '../dead-members.ts'
 import type { Fleet } from '../fleet.ts'

@@ -1,9 +1,9 @@
 /** Decides how a server that is down returns to its etcd cluster. Pure. */
 import { isIP } from 'node:net'
 import { hostOf, isLoopback } from '../../../../api-server/managed-etcd/addresses.ts'
-import { hostOfMemberName } from '../../../../lib/diagnosis/report.ts'
-import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
-import { countTolerableFailures, listMemberHosts } from '../../../../lib/server-api/membership.ts'
+import { hostOfMemberName } from '../../../../lib/domain/diagnosis/report.ts'
+import type { MemberReport } from '../../../../lib/domain/server-api/control-plane.ts'
+import { countTolerableFailures, listMemberHosts } from '../../../../lib/domain/server-api/membership.ts'
 import type { ServerState } from './state.ts'
 
 export interface Repair {

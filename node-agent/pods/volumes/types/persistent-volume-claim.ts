@@ -1,6 +1,6 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { isOwnedByPod, volumeClaimName } from '../../../../crds/kubernetes/pod/sources.ts'
+import { isOwnedByPod, volumeClaimName } from '../../../../lib/domain/workloads/pod-sources.ts'
 import { syncDirectory } from '../../../../lib/os/durable-file.ts'
 import { ignoreErrno } from '../../../../lib/util/errors.ts'
 import { uidOf } from '../../../bound-objects.ts'

@@ -2,7 +2,7 @@
 import * as assert from 'uvu/assert'
 import { DataCopy, StatefulSet } from '../../../../crds/index.ts'
 import type { ApiClient } from '../../../../lib/client/client.ts'
-import { type Copy, copiesOf, isKept } from '../../../../lib/data-copies/copies.ts'
+import { type Copy, copiesOf, isKept } from '../../../../lib/domain/data-copies/copies.ts'
 import { runCommand } from '../../../support/clients/cli.ts'
 import type { StatefulWorkload } from '../../../support/lab/stateful-workload.ts'
 import { until } from '../../../support/until.ts'

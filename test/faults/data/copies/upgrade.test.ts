@@ -4,8 +4,8 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { Lab, Machine } from '../../../../bin/lab/index.ts'
-import { type Copy, copiesOf } from '../../../../lib/data-copies/copies.ts'
-import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
+import { type Copy, copiesOf } from '../../../../lib/domain/data-copies/copies.ts'
+import type { FleetReport } from '../../../../lib/domain/diagnosis/report.ts'
 import {
   installHosts,
   on,

@@ -1,8 +1,8 @@
 /** Finds the hosts that lead the database, etcd and the controllers, and brings the three roles together. */
 import { CONTROLLERS_LEASE } from '../../../../crds/group.ts'
 import { ConfigMap, Lease, Pod } from '../../../../crds/kubernetes/index.ts'
-import { hostOfMemberName } from '../../../../lib/diagnosis/report.ts'
-import { MEMBERS_PATH, type MemberReport } from '../../../../lib/server-api/control-plane.ts'
+import { hostOfMemberName } from '../../../../lib/domain/diagnosis/report.ts'
+import { MEMBERS_PATH, type MemberReport } from '../../../../lib/domain/server-api/control-plane.ts'
 import { until } from '../../../support/until.ts'
 import { HOSTS, type PowerFleet } from '../../power/fleet.ts'
 import { NAMESPACE } from './setup.ts'

@@ -1,6 +1,6 @@
 /** The operations on machines and servers. */
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
+import type { FleetReport } from '../../../../lib/domain/diagnosis/report.ts'
 import { DEPLOYED, STORES, type StoreName, type SubjectName, storeOfVolume } from '../applications.ts'
 import { listCompletedBackups } from '../backups.ts'
 import { parseRestores } from '../checks/rows.ts'

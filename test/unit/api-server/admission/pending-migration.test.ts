@@ -9,7 +9,7 @@ import { isInactive } from '../../../../crds/kind/inactive.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
 import { Namespace } from '../../../../crds/kubernetes/namespace.ts'
 import { Pod } from '../../../../crds/kubernetes/pod/index.ts'
-import { ENFORCE_LABEL } from '../../../../crds/kubernetes/pod-security.ts'
+import { ENFORCE_LABEL } from '../../../../lib/domain/workloads/pod-security.ts'
 import { withRegistry } from '../registry/with-registry.ts'
 
 const test = suite('Pod Security while its migration is pending')

@@ -8,7 +8,7 @@ import { restoreTestGuard } from '../../../../api-server/auth/restore-tests.ts'
 import { MACHINES_GROUP, machineUser } from '../../../../crds/access/identity.ts'
 import { REPOSITORY_SECRET } from '../../../../crds/backup/backup-repository.ts'
 import type { RestoreTest } from '../../../../crds/index.ts'
-import { RBAC_GROUP } from '../../../../lib/rbac/policy.ts'
+import { RBAC_GROUP } from '../../../../lib/domain/rbac/policy.ts'
 
 const test = suite('authorization of restore tests')
 const machine = (name: string) => ({ user: machineUser(name), groups: [MACHINES_GROUP] })

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { availabilityOf, sortByUrgency } from '../../../../lib/diagnosis/availability.ts'
+import { availabilityOf, sortByUrgency } from '../../../../lib/domain/diagnosis/availability.ts'
 import { ingress, manifest } from '../../../support/objects/workload-objects.ts'
 import { assessFirst, CRASHING, condition, LOST, machine, ownedBy, pod, running, stored } from './fixtures.ts'
 

@@ -8,7 +8,7 @@ import {
 } from '../../../../api-server/diagnosis/explain/service.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import type { ProbeResult } from '../../../../lib/diagnosis/report.ts'
+import type { ProbeResult } from '../../../../lib/domain/diagnosis/report.ts'
 import { machine, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('why for Services')

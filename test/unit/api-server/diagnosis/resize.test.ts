@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
+import type { FleetReport } from '../../../../lib/domain/diagnosis/report.ts'
 import { ago, assessFirst, condition, pod, READY, running } from './fixtures.ts'
 
 const test = suite('diagnosis of resizes')

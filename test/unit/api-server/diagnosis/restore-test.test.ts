@@ -10,7 +10,7 @@ import {
   VolumeBackup,
 } from '../../../../crds/index.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
-import { concernsOnlyData } from '../../../../lib/diagnosis/report.ts'
+import { concernsOnlyData } from '../../../../lib/domain/diagnosis/report.ts'
 import { createMemorySource } from './memory-source.ts'
 
 const test = suite('diagnosis of restore tests')

@@ -6,7 +6,7 @@ import { extendSeries } from '../../../../controllers/failures/series.ts'
 import { CONTROLLERS_LEASE } from '../../../../crds/group.ts'
 import { type Event, KINDS, type Pod } from '../../../../crds/index.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { REBOOT_BLOCKED } from '../../../../crds/update-policy/reboot-locks.ts'
+import { REBOOT_BLOCKED } from '../../../../lib/domain/update/reboot-locks.ts'
 import {
   deployment,
   jobSpec,

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type EtcdMember, simulate } from '../../../../api-server/dry-run/scenarios.ts'
-import { describeImpact, type Impact, type SimulationQuery } from '../../../../lib/workloads/simulation.ts'
+import { describeImpact, type Impact, type SimulationQuery } from '../../../../lib/domain/workloads/simulation.ts'
 import {
   apartFrom,
   budget,

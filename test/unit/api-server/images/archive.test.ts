@@ -7,7 +7,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkArchive } from '../../../../api-server/images/archive.ts'
 import { IMAGE_OWNER_LABEL } from '../../../../crds/image/loaded-image.ts'
-import { readTar } from '../../../../lib/images/tar.ts'
+import { readTar } from '../../../../lib/domain/images/tar.ts'
 import { packFiles } from '../../../support/pods/image-archive.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 

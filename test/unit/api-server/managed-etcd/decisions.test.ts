@@ -7,8 +7,8 @@ import { CLIENT_NAME, PEER_USER } from '../../../../api-server/managed-etcd/cert
 import { type ListedMember, planJoinStep } from '../../../../api-server/managed-etcd/join.ts'
 import { type EtcdCommand, etcdArguments, parseEtcdLogLine } from '../../../../api-server/managed-etcd/supervisor.ts'
 import { buildEndpointSlices } from '../../../../api-server/reconcilers/server-endpoints.ts'
-import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
-import { checkMemberRemoval, type MemberHealth } from '../../../../lib/server-api/membership.ts'
+import type { MemberReport } from '../../../../lib/domain/server-api/control-plane.ts'
+import { checkMemberRemoval, type MemberHealth } from '../../../../lib/domain/server-api/membership.ts'
 
 const test = suite('managed etcd: decisions')
 

@@ -6,7 +6,7 @@ import {
   findDefragmentationObstacle,
   isFragmented,
 } from '../../../../api-server/managed-etcd/maintenance-plan.ts'
-import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
+import type { MemberReport } from '../../../../lib/domain/server-api/control-plane.ts'
 import { withRegistry } from '../registry/with-registry.ts'
 
 const test = suite('etcd maintenance')

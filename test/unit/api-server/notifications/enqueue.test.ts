@@ -6,7 +6,7 @@ import { toPayload } from '../../../../api-server/notifications/formats.ts'
 import { type Message, textOf } from '../../../../api-server/notifications/message.ts'
 import { createState } from '../../../../api-server/notifications/state.ts'
 import type { NotificationReceiver } from '../../../../crds/notification/receiver.ts'
-import type { Cause, FleetReport, Problem } from '../../../../lib/diagnosis/report.ts'
+import type { Cause, FleetReport, Problem } from '../../../../lib/domain/diagnosis/report.ts'
 
 const test = suite('repeated notifications')
 const DAY = 24 * 60

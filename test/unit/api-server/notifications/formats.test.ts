@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { toPayload } from '../../../../api-server/notifications/formats.ts'
 import { describeProblem, describeResolution } from '../../../../api-server/notifications/message.ts'
 import type { NotificationReceiver } from '../../../../crds/notification/receiver.ts'
-import type { RecentChange } from '../../../../lib/diagnosis/evidence.ts'
-import type { Cause } from '../../../../lib/diagnosis/report.ts'
+import type { RecentChange } from '../../../../lib/domain/diagnosis/evidence.ts'
+import type { Cause } from '../../../../lib/domain/diagnosis/report.ts'
 
 const test = suite('notification formats')
 const object = { kind: 'Unit', name: 'web@1.service' }

@@ -4,7 +4,7 @@ import { observe } from '../../../../api-server/notifications/findings.ts'
 import { describeProblem } from '../../../../api-server/notifications/message.ts'
 import { type Incident, planIncidents, planUpdates, shiftIncidents } from '../../../../api-server/notifications/plan.ts'
 import type { UpdatePolicy } from '../../../../crds/index.ts'
-import type { Cause, FleetReport, ObjectRef, Problem } from '../../../../lib/diagnosis/report.ts'
+import type { Cause, FleetReport, ObjectRef, Problem } from '../../../../lib/domain/diagnosis/report.ts'
 
 const test = suite('planning notifications')
 const at = (seconds: number) => new Date(seconds * 1_000).toISOString()

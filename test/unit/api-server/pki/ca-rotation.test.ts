@@ -11,6 +11,7 @@ import { objectOf } from '../../../../api-server/registry/entry.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { type Cleanup, startRegistry } from '../../../../api-server/running-registry.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
+import { Machine, Secret } from '../../../../crds/index.ts'
 import {
   AUTHORITIES_ANNOTATION,
   buildCaRotationSecret,
@@ -18,9 +19,8 @@ import {
   encodeCaRotation,
   NEW_CA_ROTATION,
   readCaRotation,
-} from '../../../../crds/access/ca-rotation.ts'
-import { Machine, Secret } from '../../../../crds/index.ts'
-import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
+} from '../../../../lib/domain/access/ca-rotation.ts'
+import type { MemberReport } from '../../../../lib/domain/server-api/control-plane.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 

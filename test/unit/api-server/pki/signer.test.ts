@@ -7,7 +7,7 @@ import {
   MACHINE_SIGNER,
   SERVER_BOOTSTRAPPERS_GROUP,
   SERVER_SIGNER,
-} from '../../../../crds/access/bootstrap-token.ts'
+} from '../../../../lib/domain/access/bootstrap-token.ts'
 
 const test = suite('the signer')
 const NOW = Date.parse('2030-01-01T12:00:00Z')

@@ -8,15 +8,15 @@ import { startSigner } from '../../../../api-server/pki/signer.ts'
 import { objectOf } from '../../../../api-server/registry/entry.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import type { Store } from '../../../../api-server/store/store.ts'
+import { CertificateSigningRequest, Secret } from '../../../../crds/index.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import {
   MACHINE_BOOTSTRAPPERS_GROUP,
   MACHINE_SIGNER,
   newToken,
   TOKEN_NAMESPACE,
   tokenSecret,
-} from '../../../../crds/access/bootstrap-token.ts'
-import { CertificateSigningRequest, Secret } from '../../../../crds/index.ts'
-import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
+} from '../../../../lib/domain/access/bootstrap-token.ts'
 import { createCsr, generatePrivateKey } from '../../../../lib/pki/certificates.ts'
 import { delayEach } from '../../../support/network/delayed.ts'
 import { tempDir } from '../../../support/temp-dir.ts'

@@ -6,9 +6,9 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { IMAGE_SHARING } from '../../../../crds/machine/agent-features.ts'
 import { withDrain } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { findSoleCopies } from '../../../../lib/images/holders.ts'
-import { toDigestAnnotations } from '../../../../lib/images/source-digests.ts'
-import { findImageUsers, toImageUser, toNamedImage } from '../../../../lib/images/usage.ts'
+import { findSoleCopies } from '../../../../lib/domain/images/holders.ts'
+import { toDigestAnnotations } from '../../../../lib/domain/images/source-digests.ts'
+import { findImageUsers, toImageUser, toNamedImage } from '../../../../lib/domain/images/usage.ts'
 import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('plan of loaded images')

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { mergeEntries } from '../../../../api-server/timeline/merge.ts'
 import { toTime } from '../../../../api-server/timeline/pages.ts'
-import type { TimelineEntry } from '../../../../lib/timeline/api.ts'
+import type { TimelineEntry } from '../../../../lib/domain/timeline/api.ts'
 
 const test = suite('timeline merge')
 const DOWN = { isDown: true } as const

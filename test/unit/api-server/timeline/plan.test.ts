@@ -6,7 +6,7 @@ import { MAX_PAUSES, planProblems } from '../../../../api-server/timeline/plan.t
 import { byStart, MAX_PAGE_ENTRIES } from '../../../../api-server/timeline/retention.ts'
 import { formatTimeline } from '../../../../bin/cli/status/timeline-text.ts'
 import { plain } from '../../../../bin/cli/terminal/output.ts'
-import { observedIntervals, observedMs } from '../../../../lib/timeline/periods.ts'
+import { observedIntervals, observedMs } from '../../../../lib/domain/timeline/periods.ts'
 
 const test = suite('timeline plan')
 const object = { kind: 'Deployment', namespace: 'team', name: 'web' }

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import type { NewEntry } from '../../../../api-server/timeline/source.ts'
 import { BurstFinder } from '../../../../api-server/timeline/sources/error-bursts.ts'
 import { RecentEntries } from '../../../../api-server/timeline/sources/recent-entries.ts'
-import type { Pause } from '../../../../lib/timeline/api.ts'
-import { MINUTE_MS } from '../../../../lib/usage/points.ts'
+import type { Pause } from '../../../../lib/domain/timeline/api.ts'
+import { MINUTE_MS } from '../../../../lib/domain/usage/points.ts'
 
 const test = suite("the timeline's sources")
 const START_MS = Date.parse('2027-01-01T00:00:00Z')

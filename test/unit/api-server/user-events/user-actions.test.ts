@@ -10,7 +10,7 @@ import {
 import { classifyChange } from '../../../../api-server/user-events/user-actions.ts'
 import { Deployment, Machine, Secret, Unit, UpdatePolicy } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
-import { diffFields } from '../../../../lib/history/field-differences.ts'
+import { diffFields } from '../../../../lib/domain/history/field-differences.ts'
 
 const test = suite('user actions')
 

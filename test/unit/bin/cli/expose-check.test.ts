@@ -5,8 +5,8 @@ import type { Session } from '../../../../bin/cli/client/session.ts'
 import { checkExposure } from '../../../../bin/cli/ingress/expose-check.ts'
 import type { Target } from '../../../../bin/cli/ingress/expose-target.ts'
 import { hasWorsened, measureReach } from '../../../../bin/cli/ingress/proxy-checks.ts'
-import { DIAGNOSIS_PATH } from '../../../../lib/diagnosis/report.ts'
-import { FLEET_INFO_PATH } from '../../../../lib/server-api/fleet-info.ts'
+import { DIAGNOSIS_PATH } from '../../../../lib/domain/diagnosis/report.ts'
+import { FLEET_INFO_PATH } from '../../../../lib/domain/server-api/fleet-info.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 
 const test = suite('the check of expose')

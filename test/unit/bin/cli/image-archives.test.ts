@@ -17,10 +17,10 @@ import {
   type UploadPlan,
 } from '../../../../bin/cli/images/transfer.ts'
 import { ConnectionLostError } from '../../../../lib/client/exec.ts'
-import { computeDigest, listArchivedImages } from '../../../../lib/images/archive.ts'
-import { MISSING_LAYERS } from '../../../../lib/images/layer-offer.ts'
-import { blobPath } from '../../../../lib/images/oci-layout.ts'
-import { readTar } from '../../../../lib/images/tar.ts'
+import { computeDigest, listArchivedImages } from '../../../../lib/domain/images/archive.ts'
+import { MISSING_LAYERS } from '../../../../lib/domain/images/layer-offer.ts'
+import { blobPath } from '../../../../lib/domain/images/oci-layout.ts'
+import { readTar } from '../../../../lib/domain/images/tar.ts'
 import { buildImageArchive, packFiles } from '../../../support/pods/image-archive.ts'
 
 const test = suite('the input of image load')

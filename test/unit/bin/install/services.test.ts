@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 
 const test = suite('the sandboxes of the installed services')
-const SERVICES = join(import.meta.dirname, '../../../../manifests/install')
+const SERVICES = join(import.meta.dirname, '../../../../bin/install/files')
 
 /** Each of these starts restic or etcd through setpriv, which calls capset even if it changes no capability. */
 for (const name of ['server', 'controllers', 'agent'])

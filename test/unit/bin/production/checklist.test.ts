@@ -10,7 +10,7 @@ import { findMaintainedName } from '../../../../bin/production/maintained-names.
 import { formatItems } from '../../../../bin/production/report.ts'
 import type { DNSName } from '../../../../crds/dns/dns-name.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
-import { ENFORCE_LABEL } from '../../../../crds/kubernetes/pod-security.ts'
+import { ENFORCE_LABEL } from '../../../../lib/domain/workloads/pod-security.ts'
 import { programWith } from '../../../support/clients/cli.ts'
 import { splitArguments } from '../../../support/clients/production.ts'
 import { deployment, inNamespace, podSpec, serviceUnit, workload } from '../../../support/objects/workload-objects.ts'

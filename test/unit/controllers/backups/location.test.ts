@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { locateUnit } from '../../../../controllers/backups/plan.ts'
 import type { BackupPolicy, Unit } from '../../../../crds/index.ts'
-import { expectsBackups } from '../../../../lib/backups/schedule.ts'
+import { expectsBackups } from '../../../../lib/domain/backups/schedule.ts'
 import { recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
 
 const test = suite('backups of Units')

@@ -7,7 +7,6 @@ import { scheduleBackups } from '../../../../controllers/backups/schedule.ts'
 import type { Context } from '../../../../controllers/backups/subjects.ts'
 import { planTest } from '../../../../controllers/restore-tests/plan.ts'
 import { pauseLimitSeconds } from '../../../../crds/backup/backup-policy.ts'
-import { testedSources } from '../../../../crds/backup/restore-test-history.ts'
 import {
   type BackupStatus,
   completedBackups,
@@ -19,9 +18,10 @@ import type { Machine, RestoreTest } from '../../../../crds/index.ts'
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../crds/kubernetes/index.ts'
 import { CLAIMS_ANNOTATION, isPrimary, PRIMARY_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
 import type { CopyStatus, DataCopy } from '../../../../crds/machine/data-copy.ts'
-import { listBackupCandidates, type ReplicaFacts } from '../../../../lib/backups/choose-replica.ts'
-import { judgeBackups } from '../../../../lib/backups/health.ts'
-import { explainRetention, selectExpired } from '../../../../lib/restic/expiry.ts'
+import { listBackupCandidates, type ReplicaFacts } from '../../../../lib/domain/backups/choose-replica.ts'
+import { judgeBackups } from '../../../../lib/domain/backups/health.ts'
+import { testedSources } from '../../../../lib/domain/backups/restore-test-history.ts'
+import { explainRetention, selectExpired } from '../../../../lib/domain/restic/expiry.ts'
 import { PauseLimitError } from '../../../../node-agent/backups/pause-limit.ts'
 import { completedBackup, ofReplicas, recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
 

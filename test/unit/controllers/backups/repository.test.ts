@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { buildCatalog } from '../../../../controllers/backups/repository/catalog.ts'
 import { nextSubset } from '../../../../controllers/backups/repository/verification.ts'
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
-import { encodeTag, FIRST_PASS, type Snapshot } from '../../../../lib/restic/snapshots.ts'
-import type { Verdict } from '../../../../lib/restic/verdicts.ts'
+import { encodeTag, FIRST_PASS, type Snapshot } from '../../../../lib/domain/restic/snapshots.ts'
+import type { Verdict } from '../../../../lib/domain/restic/verdicts.ts'
 import { completedBackup } from '../../../support/backups/backup-records.ts'
 
 const test = suite('backup repository')

@@ -1,7 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { planDeletions } from '../../../../controllers/backups/repository/retention.ts'
-import { ACCEPT_EMPTY, findSuddenlyEmpty } from '../../../../crds/backup/empty-backups.ts'
 import {
   RETENTION_DELAY_MS as DAY_MS,
   effectiveRetention,
@@ -10,10 +9,11 @@ import {
   trackRetention,
 } from '../../../../crds/backup/retention.ts'
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
-import type { Copy } from '../../../../lib/data-copies/copies.ts'
-import { explainRetention, selectExpired } from '../../../../lib/restic/expiry.ts'
-import { IMAGE_TRIGGER } from '../../../../lib/restic/images.ts'
-import type { Snapshot } from '../../../../lib/restic/snapshots.ts'
+import { ACCEPT_EMPTY, findSuddenlyEmpty } from '../../../../lib/domain/backups/empty-backups.ts'
+import type { Copy } from '../../../../lib/domain/data-copies/copies.ts'
+import { explainRetention, selectExpired } from '../../../../lib/domain/restic/expiry.ts'
+import { IMAGE_TRIGGER } from '../../../../lib/domain/restic/images.ts'
+import type { Snapshot } from '../../../../lib/domain/restic/snapshots.ts'
 import { completedBackup as backup, recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
 
 const test = suite('backup retention')

@@ -13,7 +13,7 @@ import {
 } from '../../../../crds/index.ts'
 import type { Kind, ObjectOf } from '../../../../crds/kind/kind.ts'
 import { affects } from '../../../../crds/machine/volume-transfer.ts'
-import { copiesOf } from '../../../../lib/data-copies/copies.ts'
+import { copiesOf } from '../../../../lib/domain/data-copies/copies.ts'
 
 interface Simulation {
   readonly nowMs: number

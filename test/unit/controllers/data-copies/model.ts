@@ -14,8 +14,8 @@ import {
   replacedStateSuffix,
   TRANSFER_VERSION,
 } from '../../../../crds/machine/volume-transfer.ts'
+import { isMachineReady } from '../../../../lib/domain/machines/state.ts'
 import { sameJson } from '../../../../lib/encoding/same-json.ts'
-import { isMachineReady } from '../../../../lib/workloads/machine-state.ts'
 import type { Entry } from '../../../../node-agent/state-copies/ledger.ts'
 import { buildReport, findStartObstacle, learnRole } from '../../../../node-agent/state-copies/plan.ts'
 import { type Action, Simulation } from '../volume-transfer/simulation.ts'

@@ -9,7 +9,7 @@ import { REBOOT_LOCK_ANNOTATION } from '../../../../controllers/update/reboot-lo
 import type { DNSName } from '../../../../crds/dns/dns-name.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { PUBLIC_ADDRESS } from '../../../../crds/machine/public-address.ts'
-import { EXCLUDE_LABEL, FIREWALL_BLOCKED } from '../../../../lib/ingress/machines.ts'
+import { EXCLUDE_LABEL, FIREWALL_BLOCKED } from '../../../../lib/domain/ingress/machines.ts'
 import { withIsolation } from '../../../support/objects/network-conditions.ts'
 import {
   addressOf,

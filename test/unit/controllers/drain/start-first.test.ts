@@ -7,7 +7,7 @@ import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compos
 import type { Pod, PodDisruptionBudget } from '../../../../crds/kubernetes/index.ts'
 import { DRAIN_TAINT } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { REPLACE_ANNOTATION } from '../../../../lib/workloads/replacement.ts'
+import { REPLACE_ANNOTATION } from '../../../../lib/domain/workloads/replacement.ts'
 import { planFleet } from './plan-fleet.ts'
 
 const test = suite('starting a replacement before a drained pod stops')

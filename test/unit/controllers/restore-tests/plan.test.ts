@@ -4,8 +4,8 @@ import { buildIsolatedPod, findContainer } from '../../../../controllers/restore
 import { type Observed, planTest, superviseTest } from '../../../../controllers/restore-tests/plan.ts'
 import { selectTestsToKeep, testDueAtMs } from '../../../../controllers/restore-tests/schedule.ts'
 import type { RestoreTestStatus } from '../../../../crds/backup/restore-test.ts'
-import { findUnresolvedFailure } from '../../../../crds/backup/restore-test-history.ts'
 import type { BackupPolicy, Machine, Pod, RestoreTest, VolumeBackup } from '../../../../crds/index.ts'
+import { findUnresolvedFailure } from '../../../../lib/domain/backups/restore-test-history.ts'
 
 const test = suite('restore test plans')
 const SOURCE = { kind: 'PersistentVolumeClaim', namespace: 'shop', name: 'data' } as const

@@ -11,7 +11,7 @@ import {
   PROVISIONER_ANNOTATION,
   SAME_MACHINE_AS,
 } from '../../../../crds/machine/volume-directories.ts'
-import { CRON_JOB_NAME } from '../../../../lib/workloads/owner-chain.ts'
+import { CRON_JOB_NAME } from '../../../../lib/domain/workloads/owner-chain.ts'
 import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('scheduler: claims')

@@ -4,7 +4,7 @@ import { plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { eligibleMachines } from '../../../../controllers/workloads/daemon-set/pod.ts'
 import type { DaemonSet, Machine, Pod, Unit } from '../../../../crds/index.ts'
-import { NETWORK_UNAVAILABLE_TAINT } from '../../../../crds/machine/network-isolation.ts'
+import { NETWORK_UNAVAILABLE_TAINT } from '../../../../lib/domain/machines/network-isolation.ts'
 import { isolated, reporting } from '../../../support/objects/network-conditions.ts'
 import { machine, unit } from '../../../support/objects/objects.ts'
 

@@ -9,7 +9,7 @@ import { CONFIG_HASH, MANAGED_BY, MANAGED_BY_LABEL, SERVICE_LABEL } from '../../
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../../../crds/machine/volume-directories.ts'
-import { serviceLabels } from '../../../../lib/compose/names.ts'
+import { serviceLabels } from '../../../../lib/domain/compose/names.ts'
 import { machine, withFault } from '../../../support/objects/objects.ts'
 
 const test = suite('placement of pods')

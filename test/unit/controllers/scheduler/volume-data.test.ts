@@ -6,7 +6,7 @@ import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import type { Condition } from '../../../../crds/kind/metadata.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { serviceLabels } from '../../../../lib/compose/names.ts'
+import { serviceLabels } from '../../../../lib/domain/compose/names.ts'
 import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('a Compose service with data in an unmounted VOLUME')

@@ -6,8 +6,8 @@ import { PROBE_CHANGED_ANNOTATION } from '../../../../controllers/unit-set/min-r
 import { type Observed, plan } from '../../../../controllers/unit-set/plan.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { type Restart, withRestartStamp } from '../../../../crds/unit/unit-restart.ts'
 import { INSTANCE_OF } from '../../../../crds/unit/unit-set.ts'
+import { type Restart, withRestartStamp } from '../../../../lib/domain/workloads/unit-restart-request.ts'
 import { unit } from '../../../support/objects/objects.ts'
 
 const test = suite('availability in a unit set')

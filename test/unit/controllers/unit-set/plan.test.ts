@@ -3,11 +3,11 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, type Observed, plan } from '../../../../controllers/unit-set/plan.ts'
 import { MOVED_FROM } from '../../../../crds/machine/drain.ts'
-import { maxUnavailableOf } from '../../../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { checkUnitName, instanceName } from '../../../../crds/unit/unit-name.ts'
 import { INSTANCE_OF, isParent } from '../../../../crds/unit/unit-set.ts'
-import { PREVIOUSLY_EXITED_ANNOTATION } from '../../../../lib/workloads/unit-state.ts'
+import { maxUnavailableOf } from '../../../../lib/domain/workloads/max-unavailable.ts'
+import { PREVIOUSLY_EXITED_ANNOTATION } from '../../../../lib/domain/workloads/unit-state.ts'
 import { unit } from '../../../support/objects/objects.ts'
 
 const test = suite('unit set plan')

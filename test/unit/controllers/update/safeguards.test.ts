@@ -8,8 +8,8 @@ import {
   holderOf,
   REBOOT_REQUEST,
   REBOOT_STRATEGY_LABEL,
-} from '../../../../crds/update-policy/reboot-locks.ts'
-import { sourceOf } from '../../../../crds/update-policy/release.ts'
+} from '../../../../lib/domain/update/reboot-locks.ts'
+import { sourceOf } from '../../../../lib/domain/update/release.ts'
 import { Fleet, machineOf, policyOf, START } from './fleet.ts'
 
 const test = suite('the safeguards of a rollout')

@@ -4,7 +4,7 @@ import { FINALIZER } from '../../../../controllers/volume-transfer/steps.ts'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, VolumeTransfer } from '../../../../crds/index.ts'
 import { DATA_REPLACED_AT } from '../../../../crds/machine/volume-directories.ts'
 import { isFinished } from '../../../../crds/machine/volume-transfer.ts'
-import { isOpenFailure } from '../../../../lib/data-copies/failed-transfers.ts'
+import { isOpenFailure } from '../../../../lib/domain/data-copies/failed-transfers.ts'
 import { INPUT_STRIDE } from '../../../support/inputs/input-counts.ts'
 import { buildPodSpec, DAY_MS, Simulation } from './simulation.ts'
 

@@ -9,7 +9,6 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../../crds/index.ts'
-import { RELEASE_TIME } from '../../../../crds/machine/deleted-claims.ts'
 import {
   isFinished,
   KEEP_UNTIL,
@@ -17,6 +16,7 @@ import {
   SOLE_REQUEST,
   type TransferStatus,
 } from '../../../../crds/machine/volume-transfer.ts'
+import { RELEASE_TIME } from '../../../../lib/domain/data-copies/deleted-claims.ts'
 import { INPUT_STRIDE } from '../../../support/inputs/input-counts.ts'
 import { Simulation } from './simulation.ts'
 

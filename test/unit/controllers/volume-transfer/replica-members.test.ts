@@ -10,8 +10,8 @@ import { DataCopy, Machine, PersistentVolume, Pod, StatefulSet, VolumeTransfer }
 import { CLAIMS_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
 import { withDrain } from '../../../../crds/machine/drain.ts'
 import { directoryMachine, RESTORED_FROM } from '../../../../crds/machine/volume-directories.ts'
-import { isDiverged, isKept } from '../../../../lib/data-copies/copies.ts'
-import { describeMachineData } from '../../../../lib/data-copies/on-machine.ts'
+import { isDiverged, isKept } from '../../../../lib/domain/data-copies/copies.ts'
+import { describeMachineData } from '../../../../lib/domain/data-copies/on-machine.ts'
 import { buildPodSpec, DAY_MS, Simulation } from './simulation.ts'
 
 const test = suite('members of a replicated StatefulSet')

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { isTimeZone } from '../../../../crds/kind/time-zone.ts'
 import { parseSchedule } from '../../../../crds/kubernetes/cron-schedule.ts'
-import { nextRunMs } from '../../../../lib/backups/schedule.ts'
+import { nextRunMs } from '../../../../lib/domain/backups/schedule.ts'
 
 const test = suite('schedules of CronJobs')
 

@@ -1,7 +1,7 @@
 /** What a pod reserves on its machine. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { requestsOf } from '../../../../crds/kubernetes/pod/requests.ts'
+import { requestsOf } from '../../../../lib/domain/workloads/pod-requests.ts'
 
 const test = suite('pod requests')
 

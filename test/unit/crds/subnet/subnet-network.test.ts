@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseRange, rangeText } from '../../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
-import { freeBlocks, readSubnets } from '../../../../crds/subnet/subnet-network.ts'
+import { freeBlocks, readSubnets } from '../../../../lib/domain/network/subnet-network.ts'
 
 const test = suite('the network derived from Subnets')
 

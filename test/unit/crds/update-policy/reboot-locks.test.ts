@@ -9,7 +9,7 @@ import {
   rebootLocksOf,
   releaseRebootLock,
   wantsReboot,
-} from '../../../../crds/update-policy/reboot-locks.ts'
+} from '../../../../lib/domain/update/reboot-locks.ts'
 
 const test = suite('reboot locks')
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { isOlder } from '../../../../crds/update-policy/release.ts'
+import { isOlder } from '../../../../lib/domain/update/release.ts'
 
 const test = suite('release version order')
 

@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { failedBootsApproval } from '../../../../crds/update-policy/failed-boots-approval.ts'
-import { strategyOf } from '../../../../crds/update-policy/reboot-locks.ts'
-import { approvedFailures, failuresApproval, stageApproval } from '../../../../crds/update-policy/update-approvals.ts'
 import { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
+import { approvedFailures, failuresApproval, stageApproval } from '../../../../lib/domain/update/approvals.ts'
+import { failedBootsApproval } from '../../../../lib/domain/update/failed-boots-approval.ts'
+import { strategyOf } from '../../../../lib/domain/update/reboot-locks.ts'
 
 const test = suite('UpdatePolicy validation')
 

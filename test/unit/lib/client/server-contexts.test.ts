@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
+import type { FleetServers } from '../../../../lib/client/client-config.ts'
 import { readSavedServers, withServerContexts } from '../../../../lib/client/server-contexts.ts'
-import type { FleetServers } from '../../../../lib/server-api/client-config.ts'
 
 const test = suite('server contexts')
 

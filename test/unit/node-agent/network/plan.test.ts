@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseRange } from '../../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
-import { readSubnets } from '../../../../crds/subnet/subnet-network.ts'
+import { readSubnets } from '../../../../lib/domain/network/subnet-network.ts'
 import { buildMesh, findRangeConflict, type Mesh, NO_MESH, vtepMac } from '../../../../node-agent/network/mesh.ts'
 import {
   ALIAS,

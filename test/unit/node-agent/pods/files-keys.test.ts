@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
-import { successionKey, UNMOUNTED_IMAGE_VOLUME } from '../../../../lib/workloads/container-files.ts'
+import { successionKey, UNMOUNTED_IMAGE_VOLUME } from '../../../../lib/domain/workloads/container-files.ts'
 import { listKeys } from '../../../../node-agent/pods/files/keys.ts'
 import type { FilesRecord } from '../../../../node-agent/pods/files/store.ts'
 

@@ -4,7 +4,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { ActionResponse, ObservedUnit } from '../../../../lib/agent-api/observed-unit.ts'
+import type { ActionResponse, ObservedUnit } from '../../../../lib/domain/agent-api/observed-unit.ts'
 import { handleAction } from '../../../../node-agent/server/action.ts'
 
 const test = suite('a manual restart')

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Ingress } from '../../../../lib/ingress/class.ts'
+import type { Ingress } from '../../../../lib/domain/ingress/class.ts'
 import { RequestCounts } from '../../../../node-agent/stats/request-counts.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { ObservedUnit } from '../../../../lib/agent-api/observed-unit.ts'
+import type { ObservedUnit } from '../../../../lib/domain/agent-api/observed-unit.ts'
 import { createAgentState } from '../../../../node-agent/units/agent-state.ts'
 
 const test = suite('a queued restart')

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { contentHash, restartHash } from '../../../../lib/workloads/unit-hash.ts'
+import { contentHash, restartHash } from '../../../../lib/domain/workloads/unit-hash.ts'
 import { specifierExpander } from '../../../../node-agent/units/process/command-line.ts'
 import { parseService } from '../../../../node-agent/units/process/service-spec.ts'
 import {

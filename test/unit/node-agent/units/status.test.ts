@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import type { InactiveReason, ObservedUnit } from '../../../../lib/agent-api/observed-unit.ts'
+import type { InactiveReason, ObservedUnit } from '../../../../lib/domain/agent-api/observed-unit.ts'
 import { claimPatch, releasePatch } from '../../../../node-agent/units/claims.ts'
 import { eventForTransition, report, type UnitReportInput } from '../../../../node-agent/units/status.ts'
 import { statusPatch } from '../../../../node-agent/units/status-writer.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { CheckSettings } from '../../../../lib/update/health-gates.ts'
+import type { CheckSettings } from '../../../../lib/domain/update/health-gates.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import { type FleetQueries, waitUntilHealthy } from '../../../../node-agent/update/health-check.ts'
 

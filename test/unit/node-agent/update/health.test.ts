@@ -3,7 +3,7 @@ import type { AddressInfo } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { HealthGate } from '../../../../crds/update-policy/update-policy.ts'
-import { EMPTY_UNIT_FACTS } from '../../../../lib/agent-api/observed-unit.ts'
+import { EMPTY_UNIT_FACTS } from '../../../../lib/domain/agent-api/observed-unit.ts'
 import { machineHealth } from '../../../../node-agent/update/health.ts'
 import { freePorts } from '../../../support/network/free-ports.ts'
 

@@ -1,7 +1,7 @@
 /** A slow reference implementation of RBAC that checks every binding and rule. */
 import type { Attributes } from '../../../../../api-server/auth/authorize.ts'
 import type { Identity } from '../../../../../crds/access/identity.ts'
-import type { BindingObject, PolicyRule, RoleObject, Subject } from '../../../../../lib/rbac/policy.ts'
+import type { BindingObject, PolicyRule, RoleObject, Subject } from '../../../../../lib/domain/rbac/policy.ts'
 
 /** Keyed by `<namespace>/<name>`; the namespace may be empty. */
 export interface World {

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { covers, missingRules, type PolicyRule, ruleText, splitRule } from '../../../../../lib/rbac/policy.ts'
+import { covers, missingRules, type PolicyRule, ruleText, splitRule } from '../../../../../lib/domain/rbac/policy.ts'
 import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 
 const test = suite('rule coverage')

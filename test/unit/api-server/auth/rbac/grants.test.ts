@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import type { Attributes } from '../../../../../api-server/auth/authorize.ts'
 import { Grants } from '../../../../../api-server/auth/rbac/grants.ts'
 import type { Identity } from '../../../../../crds/access/identity.ts'
-import type { PolicyRule, Subject } from '../../../../../lib/rbac/policy.ts'
+import type { PolicyRule, Subject } from '../../../../../lib/domain/rbac/policy.ts'
 import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 import { type World, worldAllows } from './brute-force.ts'
 

@@ -10,7 +10,7 @@ import {
 import { createEntryFactory } from '../../../../../api-server/registry/entry.ts'
 import { Machine, Unit } from '../../../../../crds/index.ts'
 import type { Kind } from '../../../../../crds/kind/kind.ts'
-import { contentHash } from '../../../../../lib/workloads/unit-hash.ts'
+import { contentHash } from '../../../../../lib/domain/workloads/unit-hash.ts'
 import { machine, unit } from '../../../../support/objects/objects.ts'
 
 const test = suite('conversion to fleet objects')

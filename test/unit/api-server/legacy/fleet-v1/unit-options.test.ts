@@ -6,7 +6,7 @@ import {
   textOf,
   type UnitOption,
 } from '../../../../../api-server/legacy/fleet-v1/unit-options.ts'
-import { contentHash } from '../../../../../lib/workloads/unit-hash.ts'
+import { contentHash } from '../../../../../lib/domain/workloads/unit-hash.ts'
 import { inputCount } from '../../../../support/inputs/input-counts.ts'
 import { seeded } from '../../../../support/inputs/random.ts'
 

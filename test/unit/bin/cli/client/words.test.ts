@@ -1,9 +1,9 @@
 import { Command } from 'commander'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { readChoice, readLine } from '../../../../../bin/cli/completion/typed-line.ts'
 import { parseSinceMs } from '../../../../../bin/cli/journal/since.ts'
 import { unitNameOf } from '../../../../../bin/cli/units/units.ts'
+import { readChoice, readLine } from '../../../../../bin/completion/typed-line.ts'
 import { parseDurationMs } from '../../../../../crds/kind/duration.ts'
 import { parseTargets, type ResourceType, resolveTypes, typeOfObject } from '../../../../../lib/client/resources.ts'
 

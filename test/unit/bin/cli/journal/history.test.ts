@@ -5,8 +5,8 @@ import { findFormerJournals } from '../../../../../bin/cli/journal/former-journa
 import { printHistory } from '../../../../../bin/cli/journal/history.ts'
 import { parsePeriod } from '../../../../../bin/cli/journal/since.ts'
 import type { Unit } from '../../../../../crds/unit/unit.ts'
-import { formatJournalEntry } from '../../../../../lib/agent-api/journal-entry.ts'
-import { LOGS_PATH, type LogRecord } from '../../../../../lib/logs/api.ts'
+import { formatJournalEntry } from '../../../../../lib/domain/agent-api/journal-entry.ts'
+import { LOGS_PATH, type LogRecord } from '../../../../../lib/domain/logs/api.ts'
 
 const test = suite('log history in the CLI')
 

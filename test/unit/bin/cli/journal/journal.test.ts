@@ -4,9 +4,9 @@ import { createLiveMerge, newestLines } from '../../../../../bin/cli/journal/jou
 import { lineRenderer } from '../../../../../bin/cli/journal/journal-source.ts'
 import type { JournalLine } from '../../../../../bin/cli/journal/log-types.ts'
 import { fileTexts } from '../../../../../bin/cli/units/cat.ts'
-import { formatJournalEntry, parseEntry } from '../../../../../lib/agent-api/journal-entry.ts'
+import { formatJournalEntry, parseEntry } from '../../../../../lib/domain/agent-api/journal-entry.ts'
+import { mergeByTime } from '../../../../../lib/domain/logs/merge.ts'
 import { lineBatches } from '../../../../../lib/encoding/lines.ts'
-import { mergeByTime } from '../../../../../lib/logs/merge.ts'
 import { unit } from '../../../../support/objects/objects.ts'
 
 const test = suite('merging journals')

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Json, threeWayPatch } from '../../../../../lib/manifests/apply-object.ts'
+import { type Json, threeWayPatch } from '../../../../../lib/domain/manifests/apply-object.ts'
 import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 
 const test = suite('three-way patch')

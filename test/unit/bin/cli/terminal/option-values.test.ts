@@ -1,8 +1,10 @@
 import { Command } from 'commander'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { addApply } from '../../../../../bin/apply/commands.ts'
 import { addImageCommands } from '../../../../../bin/cli/images/commands.ts'
-import { addObjectCommands } from '../../../../../bin/cli/objects/commands.ts'
+import { addGet } from '../../../../../bin/cli/objects/commands.ts'
+import { processIo } from '../../../../../bin/cli/terminal/io.ts'
 import { protectArguments } from '../../../../../bin/cli/terminal/option-values.ts'
 
 const test = suite('options that take a variable number of values')
@@ -14,7 +16,8 @@ function parse(line: string): { args: unknown[]; options: Record<string, unknown
     .exitOverride()
     .configureOutput({ writeErr: () => {} })
   addImageCommands(program)
-  addObjectCommands(program)
+  addApply(program, processIo)
+  addGet(program, processIo)
   protectArguments(program)
   const parsed = { args: [], options: {} }
   for (const command of program.commands.flatMap((each) => [each, ...each.commands]))

@@ -4,7 +4,7 @@ import { paintFor, printable } from '../../../../../bin/cli/terminal/output.ts'
 import { tablePrinter } from '../../../../../bin/cli/terminal/table.ts'
 import { LAST_APPLIED } from '../../../../../crds/kubernetes/well-known-keys.ts'
 import { readWatchLines } from '../../../../../lib/client/watch.ts'
-import { lastApplied, withLastApplied } from '../../../../../lib/manifests/apply-object.ts'
+import { lastApplied, withLastApplied } from '../../../../../lib/domain/manifests/apply-object.ts'
 
 const test = suite('CLI text handling')
 const ESC = String.fromCharCode(27)

@@ -8,7 +8,7 @@ import {
   planUpgrade,
   type Server,
 } from '../../../../../bin/cli/upgrade/plan.ts'
-import type { Facts } from '../../../../../lib/upgrade/facts.ts'
+import type { Facts } from '../../../../../lib/domain/upgrade/facts.ts'
 
 const test = suite('upgrade plan')
 

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { readRepositoryFlags } from '../../../../../bin/cli/volumes/credentials.ts'
-import { checkRepository, prepareInvocation } from '../../../../../lib/restic/repository.ts'
+import { checkRepository, prepareInvocation } from '../../../../../lib/domain/restic/repository.ts'
 import { tempDir } from '../../../../support/temp-dir.ts'
 
 const test = suite('credentials of the repository')

@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chooseBackup, findSet } from '../../../../../bin/cli/volumes/choose-backup.ts'
 import { planRecovery } from '../../../../../bin/cli/volumes/lost-volumes.ts'
-import { ACCEPT_EMPTY } from '../../../../../crds/backup/empty-backups.ts'
 import { IMPORTED, sourceFor, sourceKey, type VolumeBackup } from '../../../../../crds/backup/volume-backup.ts'
 import type { CopyStatus, DataCopy } from '../../../../../crds/machine/data-copy.ts'
+import { ACCEPT_EMPTY } from '../../../../../lib/domain/backups/empty-backups.ts'
 
 const test = suite('the choices of a restore')
 const DATA = sourceFor({ namespace: 'shop', name: 'data' })

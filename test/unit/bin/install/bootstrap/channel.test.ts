@@ -6,7 +6,7 @@ import { connect, createServer, type TLSSocket } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { call, createIdentity, type Identity, listen } from '../../../../../bin/install/bootstrap/channel.ts'
-import { parseBootstrapUrl } from '../../../../../lib/join/bootstrap-url.ts'
+import { parseBootstrapUrl } from '../../../../../lib/domain/join/bootstrap-url.ts'
 import { generatePrivateKey } from '../../../../../lib/pki/certificates.ts'
 import { freePorts } from '../../../../support/network/free-ports.ts'
 

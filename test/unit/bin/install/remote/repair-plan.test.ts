@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import type { MemberFile } from '../../../../../api-server/managed-etcd/member.ts'
 import { planRepair } from '../../../../../bin/install/remote/repair/plan.ts'
 import type { ServerState } from '../../../../../bin/install/remote/repair/state.ts'
-import type { MemberReport } from '../../../../../lib/server-api/control-plane.ts'
+import type { MemberReport } from '../../../../../lib/domain/server-api/control-plane.ts'
 
 const test = suite('the repair of a server')
 const MEMBER: MemberFile = {

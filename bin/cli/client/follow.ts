@@ -1,0 +1,180 @@
+/** The one way in which a command waits for the fleet. It handles outages, deletion, deadlines, progress and Ctrl-C. */
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { ObjectOfType, ResourceType } from '../../../lib/client/resources.ts'
+import { formatOperation, type OperationCommands } from '../../../lib/domain/diagnosis/report.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { printable } from '../terminal/output.ts'
+import { readObjectIfExists } from './objects.ts'
+import type { Session } from './session.ts'
+import { isTransientError } from './watch.ts'
+
+export interface Wait {
+  readonly elapsedMs: number
+  /** Grants the whole timeout again, for an operation that is making progress. */
+  restartTimeout(): void
+}
+
+type Awaitable<T> = T | Promise<T>
+
+export interface FollowOptions<State, Result> {
+  /** What is awaited, for messages: "the backup", "deployment/default/shop". */
+  readonly subject: string
+  /** Resolves with undefined if the subject has been deleted. */
+  readonly read: () => Promise<State | undefined>
+  /** A state that the caller already has. It replaces the first read. */
+  readonly initial?: State | undefined
+  /** Returns the result, or undefined to keep waiting. It may throw, and may send requests that are safe to repeat. */
+  readonly check: (state: State, wait: Wait) => Awaitable<Result | undefined>
+  /** The progress of an unfinished state. It is printed on standard error when it changes. */
+  readonly describe?: (state: State) => string | undefined
+  /** Defaults to no limit. The state is checked at least once, and again at the deadline. */
+  readonly timeoutMs?: number | undefined
+  /** By default, the wait fails with the last progress. */
+  readonly onTimeout?: (state: State) => Awaitable<Result>
+  /** By default, the wait fails. */
+  readonly onDeleted?: () => Awaitable<Result>
+  /** For an operation that continues without the command: printed on Ctrl-C, and if the server does not return. */
+  readonly continuation?: OperationCommands | undefined
+  /** For a read that burdens something other than the API server, such as a DNS provider. */
+  readonly minIntervalMs?: number
+}
+
+type Follower = Pick<Session, 'signal'> & { readonly out: Pick<Session['out'], 'note'> }
+
+/** The interval grows with the wait, so that a short operation ends promptly and a long one costs little. */
+const INTERVAL = { shareOfElapsed: 0.03, minMs: 50, maxMs: 500 }
+/** A failover between servers takes less, and is not worth a message. */
+const OUTAGE_NOTICE_MS = 5_000
+/** Long enough for a single server to reboot, or to roll back a broken package. */
+const MAX_OUTAGE_MS = 600_000
+
+/**
+ * Reads and checks the state until there is a result. An outage of the server is waited out until the deadline, for at
+ * most ten minutes, and then rejects with its error. Ctrl-C rejects with the signal's reason.
+ */
+export async function follow<State, Result>(session: Follower, options: FollowOptions<State, Result>): Promise<Result> {
+  try {
+    return await poll(session, options)
+  } catch (error) {
+    const { subject, continuation } = options
+    const isAbandoned = session.signal.aborted || isTransientError(error)
+    if (continuation && isAbandoned) noteContinuation(session, subject, continuation)
+    throw error
+  }
+}
+
+async function poll<State, Result>(session: Follower, options: FollowOptions<State, Result>): Promise<Result> {
+  const { subject, read, check, describe, timeoutMs = Number.POSITIVE_INFINITY, minIntervalMs = 0 } = options
+  const { signal } = session
+  const startMs = performance.now()
+  const outage = trackOutage(session)
+  let deadlineMs = startMs + timeoutMs
+  let { initial } = options
+  const showProgress = noteChanges(session)
+  const restartTimeout = (): void => {
+    deadlineMs = performance.now() + timeoutMs
+  }
+  for (;;) {
+    const readStartMs = performance.now()
+    let state: State | undefined
+    try {
+      state = initial ?? (await read())
+      initial = undefined
+      const wait = { elapsedMs: performance.now() - startMs, restartTimeout }
+      const result = state === undefined ? undefined : await check(state, wait)
+      if (result !== undefined) return result
+    } catch (error) {
+      if (signal.aborted || !isTransientError(error) || performance.now() >= deadlineMs) throw error
+      outage.record(error)
+      await pause(signal, Math.max(INTERVAL.maxMs, minIntervalMs), deadlineMs)
+      continue
+    }
+    outage.end()
+    if (state === undefined) return await (options.onDeleted ?? failWith(`${subject} was deleted`))()
+
+    const progress = describe?.(state)
+    showProgress(progress)
+    const nowMs = performance.now()
+    if (nowMs >= deadlineMs) return await (options.onTimeout ?? failWith(describeTimeout(subject, progress)))(state)
+    await pause(signal, Math.max(chooseInterval(nowMs - startMs, nowMs - readStartMs), minIntervalMs), deadlineMs)
+  }
+}
+
+/** Returns a function that prints a line on standard error, unless it is empty or repeats the previous one. */
+export function noteChanges({ out }: Pick<Follower, 'out'>): (line: string | undefined) => void {
+  let previous: string | undefined
+  return (line) => {
+    if (line && line !== previous) out.note(printable(line))
+    previous = line
+  }
+}
+
+/** A slow read lengthens the interval, which spares a busy server. */
+function chooseInterval(elapsedMs: number, readMs: number): number {
+  return Math.min(Math.max(elapsedMs * INTERVAL.shareOfElapsed, readMs, INTERVAL.minMs), INTERVAL.maxMs)
+}
+
+async function pause(signal: AbortSignal, intervalMs: number, deadlineMs: number): Promise<void> {
+  const remainingMs = Math.max(0, Math.ceil(deadlineMs - performance.now()))
+  await sleep(systemClock, Math.min(intervalMs, remainingMs), signal)
+  signal.throwIfAborted()
+}
+
+interface Outage {
+  /** Rethrows the error once the outage has lasted too long. */
+  record(error: unknown): void
+  end(): void
+}
+
+function trackOutage({ out }: Follower): Outage {
+  let sinceMs: number | undefined
+  let isAnnounced = false
+  return {
+    record: (error) => {
+      sinceMs ??= performance.now()
+      const durationMs = performance.now() - sinceMs
+      if (durationMs >= MAX_OUTAGE_MS) throw error
+      if (isAnnounced || durationMs < OUTAGE_NOTICE_MS) return
+      isAnnounced = true
+      out.note('the API server is unavailable; waiting for it')
+    },
+    end: () => {
+      sinceMs = undefined
+      isAnnounced = false
+    },
+  }
+}
+
+function describeTimeout(subject: string, progress: string | undefined): string {
+  return `timed out waiting for ${subject}${progress ? `: ${progress}` : ''}`
+}
+
+function failWith(message: string): () => never {
+  return () => {
+    throw new Error(printable(message))
+  }
+}
+
+/** Tells the user that only the command has stopped, and how to follow or cancel the operation. */
+export function noteContinuation({ out, signal }: Follower, subject: string, commands: OperationCommands): void {
+  const cause = signal.aborted ? 'interrupted' : 'stopped waiting'
+  out.note([`${cause}: ${subject} continues`, ...formatOperation(commands)].join('\n  '))
+}
+
+/** The `continuation` of an operation that is a namespaced object, whose deletion cancels it. */
+export function continuationOf({ kind, metadata }: ApiObject): OperationCommands {
+  const reference = `${kind.toLowerCase()}/${metadata.name} -n ${metadata.namespace}`
+  return { follow: `flotilla get ${reference} --watch`, cancel: `flotilla delete ${reference}` }
+}
+
+/** The `read` for one object. An object that was recreated with the same name counts as deleted. */
+export function readerOf<R extends ResourceType>(
+  { api, signal }: Pick<Session, 'api' | 'signal'>,
+  type: R,
+  { metadata: { name, namespace, uid } }: Pick<ApiObject, 'metadata'>,
+): () => Promise<ObjectOfType<R> | undefined> {
+  return async () => {
+    const latest = await readObjectIfExists(api, type, name, { namespace, signal })
+    return uid === undefined || latest?.metadata.uid === uid ? latest : undefined
+  }
+}

@@ -1,0 +1,79 @@
+/** Remembers the mounts of services that were taken down, so that the next apply can be compared with them. */
+
+import * as z from 'zod'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { recordAt } from '../../../crds/kind/record.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { CLAIMS, CONFIG_MAPS, collectionPath, objectPath } from '../../../lib/client/resources.ts'
+import { PROJECT_LABEL } from '../../../lib/domain/compose/names.ts'
+import type { Client } from '../../cli/workloads/members.ts'
+import type { Deletion } from '../deploy/deletion.ts'
+import { annotateInputs, readInputs } from '../deploy/input-record.ts'
+import type { ProjectPlan } from '../deploy/plan.ts'
+import { isServiceWorkload, MOUNT_RECORD, type ProjectState, serviceName } from '../deploy/state.ts'
+import { ProjectError } from '../error.ts'
+import { annotateSetVariables } from '../variables/record.ts'
+import { Attachment, isPersistent, listAttachments, type ProjectAttachments } from './attachments.ts'
+
+/** The mounts with which each service last ran. A workload overrides the record. */
+export function readDeployedAttachments(state: ProjectState): ProjectAttachments {
+  const workloads = state.own.filter(isServiceWorkload).map(({ object }) => object)
+  return new Map([...parseRecord(state), ...groupAttachments(workloads)])
+}
+
+export function groupAttachments(workloads: readonly ApiObject[]): ProjectAttachments {
+  return new Map(workloads.map((workload) => [serviceName(workload) ?? '', listAttachments(workload)]))
+}
+
+/**
+ * Call it before the workloads are deleted. The record keeps a namespace from being deleted, which uploads alone do not
+ * justify.
+ */
+export async function recordMounts(client: Client, state: ProjectState, keepsNamespace: boolean): Promise<void> {
+  const deployed = readDeployedAttachments(state)
+  const attachments = [...deployed.values()].flat()
+  const hasData = attachments.some(isPersistent) || state.own.some(({ type }) => type === CLAIMS)
+  if (hasData || (keepsNamespace && attachments.length > 0)) await writeRecord(client, state, deployed)
+}
+
+/** Keeps the mounts of the services of other files, unless their data is gone too. */
+export function forgetMounts(client: Client, state: ProjectState, { covers, deleted }: Deletion): Promise<void> {
+  const keptClaims = state.own.filter((each) => each.type === CLAIMS && !deleted.includes(each)).map(({ name }) => name)
+  const hasData = (mount: Attachment): boolean =>
+    mount.type === 'claim' ? keptClaims.includes(mount.store) : isPersistent(mount)
+  const kept = [...parseRecord(state)].filter(([service, mounts]) => !covers(service) && mounts.some(hasData))
+  return writeRecord(client, state, new Map(kept))
+}
+
+/** After an apply, the workloads show the mounts of its services. */
+export async function forgetAppliedMounts(client: Client, { state, services }: ProjectPlan): Promise<void> {
+  const applied = new Set(services.map(({ workload }) => serviceName(workload.object)))
+  const recorded = parseRecord(state)
+  const remaining = new Map([...recorded].filter(([service]) => !applied.has(service)))
+  if (remaining.size < recorded.size) await writeRecord(client, state, remaining)
+}
+
+function parseRecord({ mountRecord, namespace }: ProjectState): ProjectAttachments {
+  const entries = Object.entries(recordAt(mountRecord, 'data') ?? {})
+  try {
+    return new Map(entries.map(([service, text]) => [service, z.array(Attachment).parse(JSON.parse(String(text)))]))
+  } catch (cause) {
+    const command = `flotilla delete configmap/${MOUNT_RECORD} -n ${namespace}`
+    throw new ProjectError(`the record of the project's mounts is damaged; run: ${command}`, { cause })
+  }
+}
+
+async function writeRecord({ api, signal }: Client, state: ProjectState, services: ProjectAttachments): Promise<void> {
+  const { namespace, mountRecord } = state
+  const annotations = { ...annotateSetVariables(state, [...services.keys()]), ...annotateInputs(readInputs(state)) }
+  const metadata = { name: MOUNT_RECORD, namespace, labels: { [PROJECT_LABEL]: state.label }, annotations }
+  const path = objectPath(CONFIG_MAPS, MOUNT_RECORD, namespace)
+  if (services.size === 0) {
+    if (mountRecord) await api.request('DELETE', path, { signal }).catch(ignoreApiError(404))
+    return
+  }
+  const data = Object.fromEntries([...services].map(([service, mounts]) => [service, JSON.stringify(mounts)]))
+  const body = { apiVersion: 'v1', kind: CONFIG_MAPS.kind, metadata, data }
+  if (mountRecord) await api.request('PUT', path, { body, signal })
+  else await api.request('POST', collectionPath(CONFIG_MAPS, namespace), { body, signal })
+}

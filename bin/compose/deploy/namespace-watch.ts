@@ -1,0 +1,77 @@
+/** Follows the pods, Jobs and endpoints of a namespace, so that a dependent service starts without a polling delay. */
+
+import { EventEmitter, once } from 'node:events'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { EndpointSlice, Pod } from '../../../crds/kubernetes/index.ts'
+import { childController } from '../../../lib/async/abort.ts'
+import { ENDPOINT_SLICES, JOBS, PODS, type ResourceType } from '../../../lib/client/resources.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { listObjects } from '../../cli/client/objects.ts'
+import { retryTransient } from '../../cli/client/retry.ts'
+import type { Session } from '../../cli/client/session.ts'
+import { followChanges } from '../../cli/client/watch.ts'
+import type { Reporter } from '../report.ts'
+
+export interface Observed {
+  readonly pods: readonly Pod[]
+  readonly jobs: readonly ApiObject[]
+  readonly slices: readonly EndpointSlice[]
+}
+
+export interface NamespaceWatch {
+  /** Starts the watches on first use. Rejects once one of them has failed permanently. */
+  observe(): Observed
+  /** Resolves after the next change, or after `maxMs`. Rejects on abort. */
+  waitForChange(maxMs: number): Promise<void>
+}
+
+/** Runs until the session's signal aborts. */
+export function watchNamespace({ api, signal }: Session, report: Reporter, namespace: string): NamespaceWatch {
+  const changes = new EventEmitter().setMaxListeners(0)
+  const caches = new Map<ResourceType, Map<string, ApiObject>>()
+  let failure: unknown
+
+  const follow = async (type: ResourceType, cache: Map<string, ApiObject>): Promise<void> => {
+    const relist = async (): Promise<string> => {
+      const list = await retryTransient(signal, () => listObjects(api, type, { namespace, signal }))
+      cache.clear()
+      for (const object of list.items) cache.set(object.metadata.name, object)
+      changes.emit('change')
+      return list.resourceVersion
+    }
+    const onConnection = (isUp: boolean): void => {
+      if (!isUp && type === PODS) report.note('the connection to the server was lost (retrying)')
+    }
+    const options = { namespace, accept: 'application/json', relist, onConnection, signal }
+    for await (const change of followChanges(api, type, { ...options, resourceVersion: await relist() })) {
+      const object = change.object as ApiObject
+      if (change.type === 'DELETED') cache.delete(object.metadata.name)
+      else cache.set(object.metadata.name, object)
+      changes.emit('change')
+    }
+  }
+  const list = (type: ResourceType): ApiObject[] => {
+    const cache = caches.get(type) ?? new Map<string, ApiObject>()
+    if (!caches.has(type)) {
+      caches.set(type, cache)
+      follow(type, cache).catch((error: unknown) => {
+        failure ??= error
+        changes.emit('change')
+      })
+    }
+    return [...cache.values()]
+  }
+  return {
+    observe: () => {
+      if (failure !== undefined) throw failure
+      return { pods: list(PODS) as Pod[], jobs: list(JOBS), slices: list(ENDPOINT_SLICES) as EndpointSlice[] }
+    },
+    waitForChange: async (maxMs) => {
+      const wait = childController(signal)
+      const changed = once(changes, 'change', { signal: wait.signal }).catch(() => undefined)
+      await Promise.race([changed, sleep(systemClock, maxMs, wait.signal)])
+      wait.abort()
+      signal.throwIfAborted()
+    },
+  }
+}

@@ -1,0 +1,165 @@
+/** Compares a mapped project with the fleet's state: what to apply, to replace and to delete. Pure. */
+
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
+import { recordAt } from '../../../crds/kind/record.ts'
+import { CLAIMS } from '../../../lib/client/resources.ts'
+import { specOf } from '../../../lib/domain/history/content.ts'
+import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
+import type { Listed } from '../../cli/objects/atomic/references.ts'
+import type { MappedService, ServiceDependency } from '../mapping/result.ts'
+import { countReplicas, hasNoCompletions } from '../service-state.ts'
+import { RECREATION, readConfigHash, readTemplateAnnotation, withTemplateAnnotation } from './config-hash.ts'
+import { listReruns, needsNewJob, withReruns } from './reruns.ts'
+import { isServiceWorkload, objectKey, type ProjectState, podLabels, serviceName } from './state.ts'
+import type { WaitLimits } from './wait-limits.ts'
+
+/** Its workload has its config hash. */
+export interface DesiredService extends MappedService {
+  readonly limits: WaitLimits
+  readonly profiles?: readonly string[] | undefined
+  /** Its containers are replaced even if it is unchanged. */
+  readonly isForced?: boolean
+}
+
+export interface DesiredProject {
+  /** The objects that belong to no single service. */
+  readonly shared: readonly ApiObject[]
+  /** Dependencies come first. The deployed services that are not listed stay as they are, unless they are orphans. */
+  readonly services: readonly DesiredService[]
+}
+
+export interface ServicePlan {
+  readonly name: string
+  readonly workload: Manifest
+  /** The objects that must exist before its pods do. */
+  readonly resources: readonly Manifest[]
+  readonly declaredDependencies: readonly ServiceDependency[]
+  /** Those of them that are part of the plan. */
+  readonly dependsOn: readonly ServiceDependency[]
+  readonly limits: WaitLimits
+  readonly profiles?: readonly string[] | undefined
+  /** The workloads that must be gone first: one of another kind, or a Job that runs again. */
+  readonly replaced: readonly Listed[]
+}
+
+export interface ProjectPlan {
+  readonly state: ProjectState
+  /** All objects to apply: the shared ones, and then those of each service. */
+  readonly manifests: readonly Manifest[]
+  /** The Namespace, the claims and the networks' policies. */
+  readonly shared: readonly Manifest[]
+  /** Dependencies come first. */
+  readonly services: readonly ServicePlan[]
+  /** The objects to delete. Never claims or Secrets. */
+  readonly obsolete: readonly Listed[]
+  /** The workloads that keep running although their service has left the file. */
+  readonly orphans: readonly Listed[]
+}
+
+export interface PlanOptions {
+  /** The label values of all services in the files. One of an inactive profile is left alone. */
+  readonly declaredServices: ReadonlySet<string>
+  readonly removeOrphans: boolean
+  /** The planned services may be earlier versions, which are members of networks that have left the file. */
+  readonly keepsNetworks?: boolean | undefined
+  readonly rerunsTasks?: boolean | undefined
+  /** Whether the server can resize a running Job. */
+  readonly scalesJobs?: boolean | undefined
+}
+
+/** Others also write to a Namespace or claim, and a Secret is named after its content. */
+const ADDITIVE_KINDS = new Set(['Namespace', 'PersistentVolumeClaim', 'Secret'])
+
+export function planProject(desired: DesiredProject, state: ProjectState, options: PlanOptions): ProjectPlan {
+  const services = desired.services.map((service, index) =>
+    planService(service, desired.services.slice(0, index), state, options),
+  )
+  const serviceManifests = services.flatMap(({ resources, workload }) => [...resources, workload])
+  const shared = desired.shared.map((object) =>
+    toManifest(withoutExistingClaimSpec(object, state), 'the Compose project'),
+  )
+  const manifests = [...shared, ...serviceManifests]
+
+  const wanted = new Set(manifests.map(({ object }) => objectKey(object)))
+  const replaced = services.flatMap((service) => service.replaced)
+  const unwanted = state.own.filter(
+    (each) => !wanted.has(objectKey(each.object)) && !ADDITIVE_KINDS.has(each.type.kind) && !replaced.includes(each),
+  )
+  const isOrphan = ({ object }: Listed): boolean => !options.declaredServices.has(serviceName(object) ?? '')
+  const remaining = unwanted.filter((each) => isServiceWorkload(each) && !(options.removeOrphans && isOrphan(each)))
+  const running = [...remaining, ...(options.keepsNetworks ? services.map(({ workload }) => workload) : [])]
+  const obsolete = unwanted.filter(({ object }) => !running.some((workload) => isNeededBy(workload.object, object)))
+  return { state, manifests, shared, services, obsolete, orphans: remaining.filter(isOrphan) }
+}
+
+export function listDeletions({ obsolete, services }: ProjectPlan): Listed[] {
+  return [...obsolete, ...services.flatMap(({ replaced }) => replaced)]
+}
+
+function planService(
+  service: DesiredService,
+  earlier: readonly DesiredService[],
+  state: ProjectState,
+  options: PlanOptions,
+): ServicePlan {
+  const { name, workload, objects, dependsOn, limits, isForced = false } = service
+  const source = `service ${name}`
+  const deployed = state.own.filter((each) => isServiceWorkload(each) && each.name === workload.metadata.name)
+  const isResized = deployed.some(({ object }) => countReplicas(object) !== countReplicas(workload))
+  const reruns = deployed.flatMap(({ object }) => listReruns(object, state, options.rerunsTasks || isResized))
+  const change = { isResized, hasReruns: reruns.length > 0, scalesJobs: options.scalesJobs === true }
+  const replaced = deployed.filter(({ object }) =>
+    mustReplace(object, workload, isForced || needsNewJob(object, state, change)),
+  )
+  const kept = deployed.find((each) => !replaced.includes(each))
+  const updated = withRecreation(withCompletions(workload, kept?.object), kept?.object, isForced)
+  return {
+    name,
+    workload: toManifest(withReruns(updated, kept ? reruns : []), source),
+    resources: objects.map((object) => toManifest(object, source)),
+    declaredDependencies: dependsOn,
+    dependsOn: dependsOn.filter((dependency) => earlier.some((other) => other.name === dependency.service)),
+    limits,
+    profiles: service.profiles,
+    replaced,
+  }
+}
+
+/** Later applies repeat the count, because its removal would restart the service again. */
+function withRecreation(workload: ApiObject, current: ApiObject | undefined, isForced: boolean): ApiObject {
+  if (current === undefined) return workload
+  const count = readTemplateAnnotation(current, RECREATION)
+  return withTemplateAnnotation(workload, RECREATION, isForced ? String((Number(count) || 0) + 1) : count)
+}
+
+/** The completions of a restored Job are immutable. */
+function withCompletions(workload: ApiObject, current: ApiObject | undefined): ApiObject {
+  const isRestored = current !== undefined && hasNoCompletions(current)
+  return isRestored ? { ...workload, spec: { ...specOf(workload), completions: 0 } } : workload
+}
+
+/** An imported or restored claim has its own size and volume, and the file does not overrule them. */
+function withoutExistingClaimSpec(object: ApiObject, { own, others }: ProjectState): ApiObject {
+  if (object.kind !== CLAIMS.kind) return object
+  const exists = [...own, ...others].some((each) => objectKey(each.object) === objectKey(object))
+  const { spec: _spec, ...rest } = object
+  return exists ? rest : object
+}
+
+function mustReplace(current: ApiObject, wanted: ApiObject, isRerun: boolean): boolean {
+  if (current.kind !== wanted.kind || current.metadata.deletionTimestamp) return true
+  if (current.kind !== 'Job') return false
+  return isRerun || readConfigHash(current) !== readConfigHash(wanted)
+}
+
+/** Without the policy of its network, a remaining service would be open to the whole fleet. */
+function isNeededBy(workload: ApiObject, object: ApiObject): boolean {
+  if (serviceName(object) !== undefined) return serviceName(object) === serviceName(workload)
+  const podSelector = recordAt(object.spec, 'podSelector') as Selector | undefined
+  return podSelector !== undefined && selects(podSelector, podLabels(workload))
+}
+
+function toManifest(object: ApiObject, source: string): Manifest {
+  return { object, source, duplicateFields: [], isAdditive: ADDITIVE_KINDS.has(object.kind) }
+}

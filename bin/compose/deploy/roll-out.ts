@@ -1,0 +1,200 @@
+/** Writes a checked plan: each service as soon as its dependencies allow, and independent ones concurrently. */
+
+import { controllerOf } from '../../../crds/kind/owners.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { PODS } from '../../../lib/client/resources.ts'
+import { PROJECT_LABEL, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
+import { mayFailOver } from '../../../lib/domain/workloads/compose-failover.ts'
+import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { listObjects } from '../../cli/client/objects.ts'
+import type { Change } from '../../cli/objects/atomic/change.ts'
+import { deleteAndWait } from '../../cli/objects/atomic/deletions.ts'
+import type { Listed } from '../../cli/objects/atomic/references.ts'
+import { applyAll } from '../../cli/objects/atomic/transaction.ts'
+import { checkHealth, deadlineAfter, explainFailure } from '../../cli/workloads/wait.ts'
+import { ProjectError } from '../error.ts'
+import type { ServiceDependency } from '../mapping/result.ts'
+import type { DependencyCondition } from '../schema.ts'
+import { listContainers } from '../service-state.ts'
+import { type NamespaceWatch, watchNamespace } from './namespace-watch.ts'
+import type { Operation } from './operation.ts'
+import type { ProjectPlan, ServicePlan } from './plan.ts'
+import { objectsOf, serviceName } from './state.ts'
+import { type ServiceWait, waitForService } from './wait-for-service.ts'
+
+interface Context extends Operation {
+  readonly plan: ProjectPlan
+  readonly watch: NamespaceWatch
+  /** The services whose workload is written. */
+  readonly changed: ReadonlySet<string>
+  /** By service and condition. Services with the same dependency share one wait. */
+  readonly waits: Map<string, Promise<string | undefined>>
+  /** On the monotonic clock. */
+  untilMs: number
+}
+
+/** How long `--wait` watches a changed service once it is up, because a bad setting often ends it seconds later. */
+const HOLD_MS = 6_000
+const POLL_MS = 200
+
+/**
+ * Skips the manifests in `transaction.applied`. With `--wait` or `--atomic`, also waits until every service is up.
+ * Returns the deadline that is left for further checks.
+ */
+export async function rollOutProject(operation: Operation, plan: ProjectPlan): Promise<number> {
+  const { transaction, options, report } = operation
+  const { session, applied } = transaction
+  const context: Context = {
+    ...operation,
+    plan,
+    watch: watchNamespace(session, report, plan.state.namespace),
+    changed: new Set(plan.services.filter(({ workload }) => !applied.has(workload)).map(({ name }) => name)),
+    waits: new Map(),
+    untilMs: deadlineAfter(transaction.timeoutMs),
+  }
+  await writeProject(context)
+  if (options.wait || options.atomic) await waitUntilUp(context)
+  return context.untilMs
+}
+
+async function writeProject(context: Context): Promise<void> {
+  const { transaction, plan } = context
+  const isShared = ({ object }: Listed): boolean => serviceName(object) === undefined
+  await applyAll(transaction, plan.shared)
+  // Another service may need their ports, host names or volumes.
+  await remove(
+    context,
+    plan.obsolete.filter((each) => !isShared(each)),
+  )
+  const ordered = findOrderedServices(plan.services, context.changed)
+  const steps = new Map<string, Promise<void>>()
+  for (const service of plan.services) {
+    const dependencies = ordered.has(service.name) ? service.dependsOn : []
+    const waits = dependencies.map(async (dependency) => {
+      await steps.get(dependency.service)
+      await waitForDependency(context, service, dependency)
+    })
+    steps.set(
+      service.name,
+      settle(context, waits).then(() => writeService(context, service)),
+    )
+  }
+  await settle(context, [...steps.values()])
+  // The previous pods need the policies of their networks while the new ones wait for their dependencies.
+  await remove(context, plan.obsolete.filter(isShared))
+}
+
+/** The services that wait for their dependencies: the changed ones, and those that a changed one depends on. Pure. */
+function findOrderedServices(services: readonly ServicePlan[], changed: ReadonlySet<string>): Set<string> {
+  const ordered = new Set(changed)
+  for (const { name, dependsOn } of services.toReversed())
+    if (ordered.has(name)) for (const { service } of dependsOn) ordered.add(service)
+  return ordered
+}
+
+/** The first failure stops the other tasks. Their writes in flight still finish, so that a revert knows of them. */
+async function settle({ transaction }: Context, tasks: readonly Promise<void>[]): Promise<void> {
+  await Promise.all(tasks.map((task) => task.catch(transaction.stop)))
+  transaction.session.signal.throwIfAborted()
+}
+
+function remove(context: Context, targets: readonly Listed[]): Promise<void> {
+  return settle(
+    context,
+    targets.map((target) => deleteAndWait(context.transaction, target, context.untilMs)),
+  )
+}
+
+async function writeService(context: Context, service: ServicePlan): Promise<void> {
+  const { transaction, plan } = context
+  await applyAll(transaction, service.resources)
+  await remove(context, service.replaced)
+  const isNew = transaction.planned.get(service.workload)?.before === undefined
+  if (isNew && !plan.state.isNamespaceMissing) await waitForEarlierPods(context, service)
+  await applyAll(transaction, [service.workload])
+}
+
+/** A workload that was deleted in the background leaves pods that still write to the volumes. */
+async function waitForEarlierPods(
+  { transaction, report, plan, untilMs }: Context,
+  service: ServicePlan,
+): Promise<void> {
+  const { api, signal } = transaction.session
+  const { namespace, label } = plan.state
+  const labelSelector = `${PROJECT_LABEL}=${label},${SERVICE_LABEL}=${serviceName(service.workload.object)}`
+  for (let checks = 0; ; checks++) {
+    const { items } = await listObjects(api, PODS, { namespace, labelSelector, signal })
+    const earlier = (items as Pod[]).find((pod) => controllerOf(pod.metadata) && !isTerminal(pod) && !mayFailOver(pod))
+    if (earlier === undefined) return
+    const pod = `pod/${namespace}/${earlier.metadata.name}`
+    if (performance.now() >= untilMs)
+      throw new ProjectError(
+        `service ${service.name} was not started, because ${pod} has not stopped; run "flotilla why ${pod}"`,
+      )
+    if (checks === 0) report.note(`  waiting until ${pod} has stopped`)
+    await sleep(systemClock, POLL_MS, signal)
+    signal.throwIfAborted()
+  }
+}
+
+async function waitForDependency(context: Context, dependent: ServicePlan, dependency: ServiceDependency) {
+  const { transaction, report, watch, waits } = context
+  const { service, condition, required } = dependency
+  const wait = describeWait(context, service, condition)
+  const key = `${service} ${condition}`
+  if (!waits.has(key)) waits.set(key, waitForService(context, watch, wait))
+  const failure = await waits.get(key)
+  if (failure === undefined) return
+  if (required)
+    throw await diagnose(
+      context,
+      `service ${dependent.name} was not applied, because ${service} ${failure}`,
+      wait.workload,
+    )
+  report.warn(`service ${dependent.name}: its optional dependency ${service} ${failure}`)
+  // The wait may have used up the time of the services that follow.
+  context.untilMs = deadlineAfter(transaction.timeoutMs)
+}
+
+/** Only a task that another service waits for is known not to be a server. */
+async function waitUntilUp(context: Context): Promise<void> {
+  const { transaction, options, watch, plan, changed } = context
+  const { minReadyMs = HOLD_MS } = transaction
+  // --atomic spends its own period afterward, when it also watches the rest of the fleet.
+  const periodMs = options.atomic ? Math.min(minReadyMs, HOLD_MS) : minReadyMs
+  const dependencies = plan.services.flatMap(({ dependsOn }) => dependsOn)
+  const completed: DependencyCondition = 'service_completed_successfully'
+  const waitUntilServiceIsUp = async ({ name }: ServicePlan): Promise<void> => {
+    const isTask = dependencies.some(({ service, condition }) => service === name && condition === completed)
+    const wait = describeWait(context, name, isTask ? completed : 'service_healthy')
+    const holdMs = changed.has(name) || isUnsettled(wait.workload, plan) ? periodMs : 0
+    const failure = await waitForService(context, watch, { ...wait, holdMs })
+    if (failure !== undefined) throw await diagnose(context, `service ${name} ${failure}`, wait.workload)
+  }
+  await settle(context, plan.services.map(waitUntilServiceIsUp))
+}
+
+/** Otherwise a repeated apply would accept a crash loop in one of the moments in which its container runs. */
+function isUnsettled({ after }: Change, { state }: ProjectPlan): boolean {
+  return listContainers(after, objectsOf<Pod>(state, PODS)).some((container) => {
+    const hasRestarted = Boolean(container.pod?.status?.containerStatuses?.[0]?.restartCount)
+    const isRecent = Date.now() - Date.parse(container.since ?? '') < 2 * HOLD_MS
+    return container.state === 'restarting' || (hasRestarted && isRecent)
+  })
+}
+
+function describeWait(context: Context, name: string, condition: DependencyCondition): ServiceWait {
+  const { transaction, plan, untilMs } = context
+  const service = plan.services.find((each) => each.name === name) as ServicePlan
+  const workload = transaction.applied.get(service.workload) as Change
+  return { name, workload, condition, limits: service.limits, holdMs: 0, untilMs }
+}
+
+/** Adds the root cause and the last log lines to the failure of a service. */
+async function diagnose({ transaction }: Context, summary: string, workload: Change): Promise<ProjectError> {
+  const { session } = transaction
+  transaction.unhealthyObjects = [...transaction.unhealthyObjects, workload]
+  const unhealthy = await checkHealth(session, [workload]).catch(() => [])
+  return new ProjectError([{ formatted: await explainFailure(session, { summary, unhealthy }) }])
+}

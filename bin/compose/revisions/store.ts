@@ -1,0 +1,55 @@
+/** Keeps a project's history in one Secret, where every checkout finds it and the role `view` cannot read it. */
+import { gunzipSync, gzipSync } from 'node:zlib'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { recordAt } from '../../../crds/kind/record.ts'
+import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../../crds/kubernetes/compose-labels.ts'
+import { SECRETS } from '../../../lib/client/resources.ts'
+import { projectLabels } from '../../../lib/domain/compose/names.ts'
+import { toImageUser } from '../../../lib/domain/images/usage.ts'
+import { applyObject } from '../../../lib/domain/manifests/apply-object.ts'
+import { canonicalJson } from '../../../lib/encoding/json.ts'
+import type { Listed } from '../../cli/objects/atomic/references.ts'
+import type { Client } from '../../cli/workloads/members.ts'
+import type { ProjectState } from '../deploy/state.ts'
+import type { History } from './revision.ts'
+
+/** Another format needs another key. */
+const DATA_KEY = 'v1.json.gz'
+const MAX_HISTORY_BYTES = 32 * 2 ** 20
+
+export function isHistory({ type, name }: Listed): boolean {
+  return type === SECRETS && name === HISTORY_SECRET
+}
+
+/** Empty if the Secret is missing or damaged. The next apply then starts a new history. */
+export function readHistory({ own }: ProjectState): History {
+  const secret = own.find(isHistory)
+  const encoded = String(recordAt(secret?.object, 'data')?.[DATA_KEY] ?? '')
+  try {
+    return JSON.parse(gunzipSync(Buffer.from(encoded, 'base64'), { maxOutputLength: MAX_HISTORY_BYTES }).toString())
+  } catch {
+    return { settings: {} }
+  }
+}
+
+/** Sends no write if the history is unchanged. */
+export async function writeHistory({ api, signal }: Client, state: ProjectState, history: History): Promise<void> {
+  const images = new Set(listRetainedObjects(history).flatMap((object) => [...toImageUser(object).references]))
+  const secret = {
+    apiVersion: 'v1',
+    kind: SECRETS.kind,
+    metadata: {
+      name: HISTORY_SECRET,
+      namespace: state.namespace,
+      labels: { ...projectLabels(state.label) },
+      annotations: { [ROLLBACK_IMAGES]: [...images].toSorted().join(',') },
+    },
+    data: { [DATA_KEY]: gzipSync(canonicalJson(history)).toString('base64') },
+  }
+  await applyObject(api, SECRETS, secret, { dryRun: false, isAdditive: true, signal })
+}
+
+/** The manifests whose Secrets and images a rollback may need. */
+export function listRetainedObjects({ previous, unfinished }: History): ApiObject[] {
+  return [...(previous?.objects ?? []), ...(unfinished?.fallback.objects ?? [])]
+}
