@@ -124,6 +124,11 @@ export function apiVersionOf({ group, version }: Pick<ResourceType, 'group' | 'v
   return group === '' ? version : `${group}/${version}`
 }
 
+/** Narrows an object whose kind is only known at run time. */
+export function isOfType<R extends ResourceType>(object: ApiObject, type: R): object is ObjectOfType<R> {
+  return object.kind === type.kind && object.apiVersion === apiVersionOf(type)
+}
+
 /** `unit.flotilla.dev/web.service`, as kubectl names objects in its answers. */
 export function qualifiedName({ group, singular }: ResourceType, name: string): string {
   return `${group === '' ? singular : `${singular}.${group}`}/${name}`
