@@ -1,0 +1,65 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { UnreachableError } from '../../../../../bin/cli/client/api.ts'
+import { follow } from '../../../../../bin/cli/client/follow.ts'
+
+const test = suite('follow')
+const OUTAGE = new UnreachableError('https://192.0.2.1:6443', new Error('connection refused'))
+const continuation = { follow: 'flotilla get it --watch', cancel: 'flotilla delete it' }
+
+/** Follows a backup whose reads yield these results in turn, and then the last one forever. */
+function followStates(states, options = {}) {
+  const notes = []
+  const interruption = new AbortController()
+  const remaining = [...states]
+  const read = async () => {
+    const state = remaining.length > 1 ? remaining.shift() : remaining[0]
+    if (state === 'Ctrl-C') interruption.abort(new Error('interrupted'))
+    if (state instanceof Error) throw state
+    return state
+  }
+  const session = { signal: interruption.signal, out: { note: (text) => notes.push(text) } }
+  const check = (state) => (state === 'done' ? 'result' : undefined)
+  const outcome = follow(session, { subject: 'the backup', read, check, ...options }).catch((error) => error)
+  return outcome.then((result) => ({ result, notes }))
+}
+
+test('prints each change of the progress once', async () => {
+  const outcome = await followStates(['10%', '10%', '50%', 'done'], { describe: (state) => state })
+  assert.equal(outcome, { result: 'result', notes: ['10%', '50%'] })
+})
+
+test('a known state needs no read', async () => {
+  assert.is((await followStates([new Error('read')], { initial: 'done' })).result, 'result')
+})
+
+test('waits out an outage, but not a permanent error', async () => {
+  assert.is((await followStates(['started', OUTAGE, 'done'])).result, 'result')
+  const refusal = new Error('forbidden')
+  assert.equal(await followStates(['started', refusal, 'done'], { continuation }), { result: refusal, notes: [] })
+})
+
+test('an outage that outlasts the deadline is the error, and the operation continues', async () => {
+  const { result, notes } = await followStates([OUTAGE], { timeoutMs: 50, continuation })
+  assert.is(result, OUTAGE)
+  assert.match(notes[0], 'stopped waiting: the backup continues')
+})
+
+test('a deletion fails the wait, unless it is the goal', async () => {
+  assert.is((await followStates(['started', undefined])).result.message, 'the backup was deleted')
+  assert.is((await followStates(['started', undefined], { onDeleted: () => 'gone' })).result, 'gone')
+})
+
+test('a timeout names the last progress', async () => {
+  const { result } = await followStates(['10%'], { timeoutMs: 0, describe: (state) => state })
+  assert.is(result.message, 'timed out waiting for the backup: 10%')
+  assert.is((await followStates(['10%'], { timeoutMs: 0, onTimeout: (state) => state })).result, '10%')
+})
+
+test('Ctrl-C tells how to follow and cancel the operation', async () => {
+  const { result, notes } = await followStates(['started', 'Ctrl-C'], { continuation })
+  assert.is(result.message, 'interrupted')
+  for (const part of ['interrupted: the backup continues', ...Object.values(continuation)]) assert.match(notes[0], part)
+})
+
+test.run()
