@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { policyFor } from '../../crds/backup/backup-policy.ts'
 import { type BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repository.ts'
-import { listCoveredNames, templateKey } from '../../crds/backup/replica-backups.ts'
+import { listRestorableSources, templateKey } from '../../crds/backup/replica-backups.ts'
 import { RestoreTest, type RestoreTestStatus } from '../../crds/backup/restore-test.ts'
 import {
   type BackupSource,
@@ -174,7 +174,8 @@ async function createDueTests(context: Context, signal: AbortSignal): Promise<nu
       continue
     }
     const [newest] = findBackups(source, context)
-    if (newest === undefined || listCoveredNames(newest).some((name) => isBeingTested({ ...source, name }))) continue
+    if (newest === undefined || listRestorableSources(newest).some((name) => isBeingTested({ ...source, name })))
+      continue
     started.add(sourceKey(source))
     // With a stale cache, the same name is created again and rejected.
     const suffix = createHash('sha256').update(`${metadata.uid} ${dueMs}`).digest('hex').slice(0, 8)

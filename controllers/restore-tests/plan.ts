@@ -1,6 +1,6 @@
 /** Decides what a restore test restores, where it runs, and when it has lost its machine. Pure. */
 
-import { isReplicaBackup, listCoveredNames } from '../../crds/backup/replica-backups.ts'
+import { isReplicaBackup, listRestorableSources } from '../../crds/backup/replica-backups.ts'
 import {
   DEFAULT_COMMAND_TIMEOUT_SECONDS,
   type RestoreTest,
@@ -60,7 +60,7 @@ export function planTest(test: Test, observed: Observed): Plan {
 
   const members = setSources({ ...source, name: newest.spec.source.name }, newest)
   const backups = members.flatMap((member) => findSetMember(observed.backups(member), newest) ?? []).map(toTestedBackup)
-  const replicaNames = isReplicaBackup(newest) ? listCoveredNames(newest) : undefined
+  const replicaNames = isReplicaBackup(newest) ? listRestorableSources(newest) : undefined
   const selection = {
     backups,
     ...(replicaNames && { replicaNames }),

@@ -61,7 +61,7 @@ export function isBackupOf(backup: Backup, { kind, namespace, name }: BackupSour
 }
 
 /** The names of the sources that were saved together, followed by those of their replicas. */
-export function listCoveredNames(backup: Backup): string[] {
+export function listRestorableSources(backup: Backup): string[] {
   const saved = backup.status?.setMembers ?? [backup.spec.source.name]
   const replicas = replicaOrdinals(backup).flatMap((ordinal) => saved.map((name) => withOrdinal(name, ordinal)))
   return [...new Set([...saved, ...replicas])]

@@ -2,7 +2,7 @@
 import { testDueAtMs } from '../../../controllers/restore-tests/schedule.ts'
 import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
-import { isReplicaBackup, listCoveredNames } from '../../../crds/backup/replica-backups.ts'
+import { isReplicaBackup, listRestorableSources } from '../../../crds/backup/replica-backups.ts'
 import {
   type BackupSource,
   backupTimeMs,
@@ -90,7 +90,7 @@ async function findDeadlineMs({ metadata }: PartialObject, tests: readonly Test[
   const oldest = backups.at(-1)
   if (oldest === undefined) return Number.POSITIVE_INFINITY
   // A test that waits for its machine is listed only under the member for which it was created.
-  for (const name of new Set([source.name, ...listCoveredNames(backups[0] ?? oldest)])) {
+  for (const name of new Set([source.name, ...listRestorableSources(backups[0] ?? oldest)])) {
     const active = (await findTests({ ...source, name }, view)).findLast((test) => !isTestFinished(test))
     if (active) return testTimeMs(active) + GRACE_MS.finish
   }

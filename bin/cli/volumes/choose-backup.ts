@@ -11,7 +11,7 @@ import {
 import { findSetMember, setSources } from '../../../lib/domain/backups/backup-set.ts'
 import {
   type Choice,
-  chooseDefault,
+  chooseDefaultBackup,
   describeRequiredChoice,
   describeSnapshot,
 } from '../../../lib/domain/backups/default-backup.ts'
@@ -34,7 +34,7 @@ export function chooseBackup(all: readonly Backup[], source: BackupSource, query
   const { atMs, snapshot, copies = [] } = query
   const key = sourceKey(source)
   const backups = completedBackups(all, source)
-  const byDefault = chooseDefault(backups, copies)
+  const byDefault = chooseDefaultBackup(backups, copies)
   if (byDefault === undefined)
     throw new BackupNotFoundError(`${key} has no backup; "flotilla volume list" shows those that have one`)
   if (snapshot !== undefined) return { backup: findBySnapshot(backups, snapshot.toLowerCase(), key) }

@@ -16,7 +16,7 @@ import { instanceName } from '../../../crds/unit/unit-name.ts'
 import { isGlobal, parentName } from '../../../crds/unit/unit-set.ts'
 import { isDiskNewer, isOfLineage, wasRestoredFrom } from '../../../lib/domain/backups/copy-backups.ts'
 import {
-  chooseDefault,
+  chooseDefaultBackup,
   describeRequiredChoice,
   findLoss,
   wasRequested,
@@ -78,7 +78,7 @@ export function planRecovery(inventory: Inventory): Map<string, Decision> {
 function describeVolume(source: BackupSource, inventory: Inventory): Volume {
   const copies = copiesOf(inventory.copies, source)
   const backups = completedBackups(inventory.backups, source)
-  const choice = chooseDefault(backups, copies)
+  const choice = chooseDefaultBackup(backups, copies)
   const requiredChoice = choice && describeRequiredChoice(choice)
   return { source, copies, current: findCurrent(copies), backups, backup: choice?.backup, requiredChoice }
 }

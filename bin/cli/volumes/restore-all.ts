@@ -1,7 +1,7 @@
 /** `flotilla volume restore --all`. Repeating it restores only what is still lost. */
 
 import { type BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
-import { isReplicaBackup, listCoveredNames } from '../../../crds/backup/replica-backups.ts'
+import { isReplicaBackup, listRestorableSources } from '../../../crds/backup/replica-backups.ts'
 import { type BackupSource, sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -90,7 +90,7 @@ async function restoreApplication(
       await confirmRestore(session, backup, { namespace, named: lost.map(({ name }) => name) }, options)
     }
     const transfers = await restoreSet(session, set, target, options)
-    const covered = listCoveredNames(backup).map((name) => ({ ...sourceOf(backup), name }))
+    const covered = listRestorableSources(backup).map((name) => ({ ...sourceOf(backup), name }))
     const replicas = isReplicaBackup(backup) ? [target, ...(transfers ?? []).map(transferTarget)] : []
     const keys = [...covered, ...replicas].map(sourceKey)
     return { keys, outcome: transfers ? 'restored' : 'failed', transfers }

@@ -5,7 +5,7 @@ import {
   findReceiverName,
   isBackupOf,
   isReplicaBackup,
-  listCoveredNames,
+  listRestorableSources,
 } from '../../../crds/backup/replica-backups.ts'
 import { type BackupSource, sourceFor, sourceKey, type VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
@@ -66,7 +66,7 @@ export async function restore(session: Session, word: string, options: RestoreOp
     ? await findTargetUnit(session, backup, options)
     : await findTargetClaim(session, source, backup, options)
   if (!isUnitState && options.as === undefined) {
-    const named = namesStatefulSet(session, word) ? listCoveredNames(backup) : [target.name]
+    const named = namesStatefulSet(session, word) ? listRestorableSources(backup) : [target.name]
     await confirmRestore(session, backup, { namespace: target.namespace, named }, options)
   }
   const transfers = await restoreSet(session, set, target, options)
@@ -172,7 +172,7 @@ async function findTargetClaim(
   }
   if (await readObjectIfExists(api, CLAIMS, name, { namespace, signal }))
     throw new Error(`pvc/${name} already exists in the namespace ${namespace}; choose another name for --as`)
-  if (isBackupOf(backup, { ...source, name }) && listCoveredNames(backup).length > 1)
+  if (isBackupOf(backup, { ...source, name }) && listRestorableSources(backup).length > 1)
     throw new Error(`pvc/${name} is restored together with its application; omit --as, or choose another name`)
   return sourceFor({ namespace, name })
 }

@@ -1,5 +1,5 @@
 /** Announces the claims that a restore or revert rewinds besides the named ones, and obtains the user's consent. */
-import { haveSameTemplate, isReplicaBackup, listCoveredNames } from '../../../crds/backup/replica-backups.ts'
+import { haveSameTemplate, isReplicaBackup, listRestorableSources } from '../../../crds/backup/replica-backups.ts'
 import type { BackupSource, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import type { PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
@@ -43,7 +43,7 @@ export async function confirmRestore(
   { namespace, named }: { readonly namespace: string; readonly named: readonly string[] },
   options: ConsentOptions,
 ): Promise<void> {
-  const unnamed = listCoveredNames(backup).filter((name) => !named.includes(name))
+  const unnamed = listRestorableSources(backup).filter((name) => !named.includes(name))
   const rewound = await listRewound(session, unnamed, namespace)
   if (rewound.length === 0) return
   session.out.warn(describeRestoredToo(rewound, backup.status?.snapshotTime ?? ''))

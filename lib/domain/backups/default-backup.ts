@@ -39,7 +39,7 @@ export interface Loss {
 }
 
 /** Takes the completed backups of one owner, newest first, and its copies. Undefined if there is no backup. */
-export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[]): Choice | undefined {
+export function chooseDefaultBackup(backups: readonly Backup[], copies: readonly Copy[]): Choice | undefined {
   const [newest] = backups
   if (newest === undefined) return undefined
   const ownLoss = findLoss(backups, copies)
@@ -63,7 +63,10 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
   return chooseNewest(newest, backups, copies)
 }
 
-/** Undefined unless the backup is empty or has replaced data, without a request. Takes the arguments of `chooseDefault`. */
+/**
+ * Undefined unless the backup is empty or has replaced data, without a request. Takes the same arguments as
+ * `chooseDefaultBackup`.
+ */
 export function findLastGood(backup: Backup, backups: readonly Backup[], copies: readonly Copy[]): Backup | undefined {
   const lastGood = findSuddenlyEmpty(backups).get(backup)
   if (lastGood === undefined || haveSameLineage(lastGood, backup)) return lastGood
@@ -90,7 +93,7 @@ function isImported({ metadata }: Backup): boolean {
   return metadata.annotations?.[IMPORTED] !== undefined
 }
 
-/** Takes the same arguments as `chooseDefault`. */
+/** Takes the same arguments as `chooseDefaultBackup`. */
 export function findLoss(backups: readonly Backup[], copies: readonly Copy[]): Loss | undefined {
   // After several failovers, the first copy has the original data.
   const losses = listUnresolved(copies).map((copy) => ({

@@ -2,7 +2,7 @@
 import { backupTimeMs, type VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { type Copy, findNewerCopy, ownerKey } from '../data-copies/copies.ts'
 import { describeNewerCopy } from '../data-copies/messages.ts'
-import { chooseDefault, describeSnapshot } from './default-backup.ts'
+import { chooseDefaultBackup, describeSnapshot } from './default-backup.ts'
 
 type Backup = Readonly<VolumeBackup>
 
@@ -22,7 +22,7 @@ export function describeMissingData(
   history: readonly Backup[],
   copies: readonly Copy[],
 ): string | undefined {
-  const choice = chooseDefault(history, copies)
+  const choice = chooseDefaultBackup(history, copies)
   if (choice === undefined) return undefined
   if (backupTimeMs(backup) > backupTimeMs(choice.backup))
     return `the backup was taken after data was lost or replaced; an earlier one has ${describeSnapshot(choice.backup)}`
@@ -32,7 +32,7 @@ export function describeMissingData(
 
 /** Names a kept copy that is newer than the backup that a restore would use. */
 export function offerNewerCopy(history: readonly Backup[], copies: readonly Copy[]): string | undefined {
-  const backup = chooseDefault(history, copies)?.backup
+  const backup = chooseDefaultBackup(history, copies)?.backup
   const newer = findNewerCopy(copies, backup?.status?.snapshotTime)
   return newer && `${ownerKey(newer)}: ${describeNewerCopy(newer, backup)}`
 }

@@ -1,6 +1,6 @@
 /** The action that restores a backup. The controller adds the others of its set. */
 import { useEffect, useState } from 'preact/hooks'
-import { listCoveredNames } from '../../../../crds/backup/replica-backups.ts'
+import { listRestorableSources } from '../../../../crds/backup/replica-backups.ts'
 // Only types: the modules of the kinds load zod, which the page's Content-Security-Policy does not allow.
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
 import { collectionPath, TRANSFERS } from '../../../../lib/client/resources.ts'
@@ -14,7 +14,7 @@ export function restoreActions(backup: VolumeBackup): Action[] {
   const { metadata, spec, status } = backup
   if (status?.phase !== 'Completed' || status.method === 'Dump' || spec.source.namespace) return []
   const { namespace = '' } = metadata
-  const members = listCoveredNames(backup)
+  const members = listRestorableSources(backup)
   const time = formatExactTime(Date.parse(status.snapshotTime ?? ''))
   const action = {
     title: 'Restore',
