@@ -21,7 +21,7 @@ import {
 import { ImageRestrictionError, type LoadRequest } from '../../lib/domain/server-api/namespace-images.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
 import type { UploadPlan } from './base-layers.ts'
-import { addOwner, ImageConfig } from './config.ts'
+import { ImageConfig, withOwnerLabel } from './config.ts'
 import { detectLayerFormat, measureLayer } from './layer.ts'
 import { type ImageLimits, requireWithin } from './limits.ts'
 
@@ -80,7 +80,7 @@ export async function checkArchive(
       if (layer) return layer
       throw new Error(`the archive lacks the layer ${shortImageId(diffId)} of ${name}; create it with "docker save"`)
     })
-    const labeled = Buffer.from(JSON.stringify(addOwner(config, limits.namespace)))
+    const labeled = Buffer.from(JSON.stringify(withOwnerLabel(config, limits.namespace)))
     const sizeBytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, baseBytes + labeled.length)
     requireWithin(limits, 'imageBytes', sizeBytes, `the image ${name}`)
     const configName = uniqueName('json')

@@ -55,7 +55,7 @@ export const ImageConfig = z.object({
 })
 export type ImageConfig = z.infer<typeof ImageConfig>
 
-export function addOwner(image: ImageConfig, namespace: string): ImageConfig {
+export function withOwnerLabel(image: ImageConfig, namespace: string): ImageConfig {
   const Labels = { ...image.config?.Labels, [IMAGE_OWNER_LABEL]: namespace }
   return { ...image, config: { ...image.config, Labels } }
 }

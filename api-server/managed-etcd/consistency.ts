@@ -88,7 +88,10 @@ export class ConsistencyCheck {
     await this.#enqueue()
   }
 
-  /** Takes a single member's last hash. Call after the constructor's signal has aborted. */
+  /**
+   * Checks a cluster's only member for damage before it stops, and takes the hash for its next start to compare.
+   * Call after the constructor's signal has aborted.
+   */
   checkAtStop(signal: AbortSignal): Promise<void> {
     const { selfComparison, onOwnDamage } = this.#deps
     return this.#oneAtATime(async () => {

@@ -23,7 +23,7 @@ export interface MemberGuard {
   stopMember(): Promise<void>
 }
 
-/** After this time, the previous hash is saved instead. */
+/** Time limit for hashing etcd's data at shutdown. On timeout, the previous hash is saved. */
 const LAST_HASH_TIMEOUT_MS = 5_000
 
 export function createMemberGuard(

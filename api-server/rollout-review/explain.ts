@@ -33,6 +33,6 @@ function isDown({ refusals }: MachineVerdict): boolean {
 
 /** Moving data is the last resort. */
 function rankEffort(verdict: MachineVerdict): number {
-  const lacksData = verdict.refusals.some(({ isOther }) => isOther)
+  const lacksData = verdict.refusals.some(({ needsOtherMachine }) => needsOtherMachine)
   return (lacksData ? 100 : 0) + (isDown(verdict) ? 10 : 0) + verdict.refusals.length
 }

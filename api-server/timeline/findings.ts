@@ -223,7 +223,7 @@ export class OnsetTracker {
       return isSilent && !isNew && !(object as Machine).spec?.desiredUpdate?.allowReboot
     }
     if (isNew || this.#down === undefined || this.#down.has(formatRef(ref))) return false
-    return ref.kind !== Unit.kind || !isTask(object as Unit)
+    return ref.kind !== Unit.kind || !isOneShotOrTriggered(object as Unit)
   }
 
   #read({ kind: kindName, group, namespace, name }: ObjectRef): ApiObject | undefined {
@@ -238,6 +238,6 @@ export class OnsetTracker {
   }
 }
 
-export function isTask({ spec, status }: Unit): boolean {
+export function isOneShotOrTriggered({ spec, status }: Unit): boolean {
   return status?.trigger !== undefined || parseValidUnit(spec)?.last('Service', 'Type') === 'oneshot'
 }

@@ -6,7 +6,7 @@ import { formatRef } from '../../lib/domain/diagnosis/report.ts'
 import type { TimelineEntry } from '../../lib/domain/timeline/api.ts'
 import { findPauses, observedIntervals } from '../../lib/domain/timeline/periods.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
-import { CRASH_REASONS, MERGE_MS, REBOOTED, UNAVAILABLE } from './plan.ts'
+import { CRASH_REASONS, MERGE_WINDOW_MS, REBOOTED, UNAVAILABLE } from './plan.ts'
 import { byStart } from './retention.ts'
 import { CRASHED, JOB_FAILED, OOM_KILLED } from './sources/crashes.ts'
 import { ISOLATED, ISOLATION_STEPS } from './sources/isolation.ts'
@@ -117,7 +117,7 @@ function mergeIsolations(steps: readonly Span[]): void {
   let current: Span | undefined
   for (const step of steps) {
     if (step.entry.reason !== ISOLATED) current = undefined
-    else if (current === undefined || step.startMs - current.startMs > MERGE_MS) current = step
+    else if (current === undefined || step.startMs - current.startMs > MERGE_WINDOW_MS) current = step
     else {
       const { cause = '' } = current.entry
       const { cause: later = '' } = step.entry
@@ -209,7 +209,9 @@ function mergeEffects(problems: readonly Span[], nowMs: number): void {
   for (const [first, ...rest] of [outages, others]) if (first && rest.length > 0) absorb(first, ...rest)
   const [degraded] = others
   if (degraded === undefined || outages.length === 0) return
-  degraded.isMerged = observedIntervals(degraded.entry, nowMs).every(([startMs, endMs]) => endMs - startMs <= MERGE_MS)
+  degraded.isMerged = observedIntervals(degraded.entry, nowMs).every(
+    ([startMs, endMs]) => endMs - startMs <= MERGE_WINDOW_MS,
+  )
 }
 
 /** The diagnosis has the reason `OOMKilled` and those of the offenses too, with other summaries. */

@@ -24,7 +24,7 @@ export const UNAVAILABLE = 'Unavailable'
 /** The reason of an outage that was reconstructed after a reboot. */
 export const REBOOTED = 'MachineRebooted'
 /** A problem that returns within this time is the same one. */
-export const MERGE_MS = 120_000
+export const MERGE_WINDOW_MS = 120_000
 /** Bounds the size of an entry. A problem that returns more often continues in a new one. */
 export const MAX_PAUSES = 30
 /** Bounds the entries that one problem has at a time. Further machines share an entry. */
@@ -44,7 +44,7 @@ export function planProblems(
   nowMs: number,
   findRecoveryMs?: (entry: StoredEntry) => number | undefined,
 ) {
-  const isFinished = ({ end }: StoredEntry): boolean => Math.abs(nowMs - Date.parse(end ?? '')) > MERGE_MS
+  const isFinished = ({ end }: StoredEntry): boolean => Math.abs(nowMs - Date.parse(end ?? '')) > MERGE_WINDOW_MS
   const finished = before.filter(isFinished)
   const unmatched = new Set(before.filter((entry) => !isFinished(entry)))
   const open: StoredEntry[] = []
@@ -109,9 +109,9 @@ function isElsewhere(entry: StoredEntry, description: StoredDescription): boolea
 function findSplitMs(entry: StoredEntry, { isDown }: Finding, nowMs: number): number | undefined {
   const isReturning = findPauseStart(entry, isDown) !== undefined
   if (isReturning && (entry.pauses?.length ?? 0) >= MAX_PAUSES) return nowMs
-  if (isDown) return !entry.isDown && nowMs - Date.parse(entry.start) > MERGE_MS ? nowMs : undefined
+  if (isDown) return !entry.isDown && nowMs - Date.parse(entry.start) > MERGE_WINDOW_MS ? nowMs : undefined
   const servingMs = Date.parse(entry.servingSince ?? '')
-  return nowMs - servingMs > MERGE_MS ? servingMs : undefined
+  return nowMs - servingMs > MERGE_WINDOW_MS ? servingMs : undefined
 }
 
 /** The start of the pause that a finding ends, if any. */

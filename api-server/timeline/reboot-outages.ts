@@ -19,7 +19,7 @@ import { latestMs } from '../diagnosis/health/result.ts'
 import { read } from '../notifications/storage.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
-import { isTask } from './findings.ts'
+import { isOneShotOrTriggered } from './findings.ts'
 import { dayOf, findScope, getPage, identify, type StoredEntry, toTime } from './pages.ts'
 import { REBOOTED } from './plan.ts'
 import { readEntries, saveEntries } from './retention.ts'
@@ -198,7 +198,7 @@ function listPods(related: RelatedObjects): Instance[] {
 function listUnits(related: RelatedObjects): Instance[] {
   return (related.list(Unit) as Unit[]).flatMap((unit) => {
     const { spec, status } = unit
-    if (!spec.machineName || spec.desiredState !== 'launched' || isTask(unit)) return []
+    if (!spec.machineName || spec.desiredState !== 'launched' || isOneShotOrTriggered(unit)) return []
     const conditions = (status?.conditions ?? []).filter(({ type }) => type === ACTIVE || type === READY)
     const times = conditions.map(({ lastTransitionTime }) => lastTransitionTime)
     const scheduledMs = latestMs([status?.conditions?.find(({ type }) => type === SCHEDULED)?.lastTransitionTime])

@@ -121,7 +121,7 @@ function verdictsIn(
 const HARD = new Set(FILTERS.filter(({ isHardToResolve }) => isHardToResolve).map(({ name }) => name))
 
 function effort({ refusals: found }: MachineVerdict): number {
-  return found.reduce((sum, { rule, isOther }) => sum + (isOther ? 5 : HARD.has(rule) ? 3 : 1), 0)
+  return found.reduce((sum, { rule, needsOtherMachine }) => sum + (needsOtherMachine ? 5 : HARD.has(rule) ? 3 : 1), 0)
 }
 
 export interface GlobalPlacementInput extends Observed {

@@ -43,7 +43,7 @@ async function findBudgets(set: PartialObject, view: View): Promise<Readonly<Pod
 
 /** For the kinds that have no replicas to count. A task that has failed is not down, because it serves nothing. */
 export function isSingletonDown(object: PartialObject, { health, cause }: Assessment): boolean {
-  if (health === 'healthy' || (health === 'failed' && isTask(object))) return false
+  if (health === 'healthy' || (health === 'failed' && isOneShot(object))) return false
   if (isOfKind(object, Machine)) return !isMachineReady(object as Machine)
   if (isOfKind(object, Pod)) return !isPodAvailable(object as Pod)
   if (!isOfKind(object, Unit)) return false
@@ -53,7 +53,7 @@ export function isSingletonDown(object: PartialObject, { health, cause }: Assess
   return !isUnitAvailable(unit) || cause?.reason === 'CrashLoop'
 }
 
-function isTask(object: PartialObject): boolean {
+function isOneShot(object: PartialObject): boolean {
   if (isOfKind(object, Pod)) return isTerminal(object as Pod) && (object as Pod).spec.restartPolicy !== 'Always'
   return isOfKind(object, Unit) && parseValidUnit((object as Unit).spec)?.last('Service', 'Type') === 'oneshot'
 }

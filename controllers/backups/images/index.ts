@@ -11,7 +11,7 @@ import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { findImageSnapshot } from '../../../lib/domain/restic/images.ts'
 import type { Snapshot } from '../../../lib/domain/restic/snapshots.ts'
 import type { RepositoryDeps, Session } from '../repository/context.ts'
-import { findOutdated, type ImageJob, planRestores, planUploads } from './plan.ts'
+import { findStaleBackupStatuses, type ImageJob, planRestores, planUploads } from './plan.ts'
 import { restoreImage } from './restore.ts'
 import { type Failures, runJobs, runTask } from './task.ts'
 import { refreshStatuses, uploadImage, writeStatuses } from './upload.ts'
@@ -64,10 +64,10 @@ export function createImageBackups(options: Options): ImageBackups {
       await writeStatuses([], { ...options, signal })
       return DONE
     }
-    const isOutdated = listed !== undefined && findOutdated(images.list(), listed).length > 0
-    if (options.isLocked() && !isOutdated) return DONE
+    const hasStaleStatuses = listed !== undefined && findStaleBackupStatuses(images.list(), listed).length > 0
+    if (options.isLocked() && !hasStaleStatuses) return DONE
     const jobs = findUploads()
-    const hasWork = isOutdated || jobs.length > 0
+    const hasWork = hasStaleStatuses || jobs.length > 0
     const work = (): Promise<void> => backUp(signal)
     return await runTask({ name: 'imageBackup', hasWork, jobs, failures: backupFailures, work }, options, signal)
   }

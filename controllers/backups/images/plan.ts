@@ -31,8 +31,8 @@ export function planRestores(images: readonly Image[], fleet: readonly Readonly<
   })
 }
 
-/** The images whose status disagrees with the listing. */
-export function findOutdated(images: readonly Image[], snapshots: readonly Snapshot[]): Image[] {
+/** Returns the images whose `status.backup` disagrees with the repository's snapshots. */
+export function findStaleBackupStatuses(images: readonly Image[], snapshots: readonly Snapshot[]): Image[] {
   return images.filter(
     (image) => currentImageStatus(image) && readSnapshotID(image) !== findImageSnapshot(snapshots, image.spec.id)?.id,
   )

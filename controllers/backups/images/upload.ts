@@ -8,7 +8,7 @@ import { findImageSnapshot, IMAGE_FILE, imageTags } from '../../../lib/domain/re
 import { restic } from '../../../lib/domain/restic/run.ts'
 import { listSnapshots, type Snapshot, tagOptions } from '../../../lib/domain/restic/snapshots.ts'
 import type { Session } from '../repository/context.ts'
-import { findOutdated } from './plan.ts'
+import { findStaleBackupStatuses } from './plan.ts'
 
 export async function uploadImage(image: Readonly<LoadedImage>, machine: string, session: Session): Promise<void> {
   const { client, repository, cacheDir, log, signal } = session
@@ -38,7 +38,7 @@ export async function writeStatuses(
   snapshots: readonly Snapshot[],
   { client, images, signal }: Pick<Session, 'client' | 'images' | 'signal'>,
 ): Promise<void> {
-  for (const { metadata, spec } of findOutdated(images.list(), snapshots)) {
+  for (const { metadata, spec } of findStaleBackupStatuses(images.list(), snapshots)) {
     const snapshot = findImageSnapshot(snapshots, spec.id)
     const backup = snapshot ? { snapshotID: snapshot.id, time: new Date(snapshot.timeMs).toISOString() } : null
     // The name may stand for another build by now. After a conflict, the change that caused it triggers another pass.

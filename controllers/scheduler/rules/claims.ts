@@ -68,7 +68,7 @@ function refusalOf(
   const [namespace, claimName] = name.split('/')
   return {
     reason: `the volume of ${claim} is on another machine`,
-    isOther: true,
+    needsOtherMachine: true,
     fix: `if that machine is ready, run "flotilla volume move pvc/${name} --to ${host.name}"; otherwise, "flotilla why pvc/${claimName} -n ${namespace}" lists the choices`,
   }
 }

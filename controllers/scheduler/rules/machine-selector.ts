@@ -25,7 +25,7 @@ export function explainMissingLabel(
 ): ReturnType<Filter['explain']> {
   const missing = findUnmetRequirement(selector, labels) ?? ''
   const reason = `lacks label ${missing}`
-  if (BUILT_IN_LABEL.test(missing)) return { reason, fix: `remove ${missing} from ${field}`, isOther: true }
+  if (BUILT_IN_LABEL.test(missing)) return { reason, fix: `remove ${missing} from ${field}`, needsOtherMachine: true }
   const isPair = /^[^\s=]+=[^\s=]*$/.test(missing)
   const fix = isPair
     ? `kubectl label --overwrite machine ${name} ${missing}`

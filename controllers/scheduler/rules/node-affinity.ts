@@ -46,6 +46,6 @@ function explainTerms(terms: readonly MachineTerm[], host: Host): ReturnType<Fil
     return { reason: `meets none of the ${terms.length} terms of its nodeAffinity`, fix: 'change its nodeAffinity' }
   const field = findUnmetRequirement({ matchExpressions: term.fields }, fieldsOf(host))
   if (field !== undefined)
-    return { reason: `its nodeAffinity requires ${field}`, fix: 'change its nodeAffinity', isOther: true }
+    return { reason: `its nodeAffinity requires ${field}`, fix: 'change its nodeAffinity', needsOtherMachine: true }
   return explainMissingLabel({ matchExpressions: term.labels }, host, 'nodeAffinity')
 }

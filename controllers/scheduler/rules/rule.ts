@@ -133,7 +133,7 @@ export interface Rejection {
   /** A command or instruction that resolves the rejection. */
   readonly fix: string
   /** The unit requires a different machine, so a fix on this one is suggested last. */
-  readonly isOther?: boolean
+  readonly needsOtherMachine?: boolean
 }
 
 /** A machine and its units, including the decisions of the current round. */

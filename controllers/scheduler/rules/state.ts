@@ -39,12 +39,12 @@ function explainLocation(
     return {
       reason: `its state was on ${machineName}, which was removed (flotilla volume restore ${owner})`,
       fix: `run "flotilla volume restore ${owner}", or start it empty with "flotilla volume reset ${owner}"`,
-      isOther: true,
+      needsOtherMachine: true,
     }
   return {
     reason: `its state is on ${machineName} (flotilla volume move ${owner} --to MACHINE)`,
     fix: `flotilla volume move ${owner} --to ${host.name}`,
-    isOther: true,
+    needsOtherMachine: true,
   }
 }
 

@@ -42,7 +42,7 @@ function explainWait(key: string, { name, machine }: Host): ReturnType<Filter['e
   return {
     reason: `its unmounted VOLUME has data on ${name} (${start} and add a volume, or give the data up with "${giveUp}" and wait 30 s)`,
     fix: `${start}, and add the volume that "flotilla status" then names; to start without the data, run "${giveUp}" and deploy again after 30 s`,
-    isOther: true,
+    needsOtherMachine: true,
   }
 }
 

@@ -11,7 +11,7 @@ export function entryState({ type, isDown }: TimelineEntry): State {
   return { label: type.toLowerCase(), tone: type === 'Deployment' ? 'working' : 'quiet' }
 }
 
-/** A problem that still lasts ends now. */
+/** Returns the entry's time range. An open entry extends to the present. */
 export function entryBounds({ start, end }: TimelineEntry): readonly [startMs: number, endMs: number] {
   return [Date.parse(start), end === undefined ? Date.now() : Date.parse(end)]
 }
