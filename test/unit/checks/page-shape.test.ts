@@ -34,8 +34,17 @@ test('a comment in a code block is not a heading', () => {
   assert.equal(check([EXAMPLE, LIMITS, '```sh\n## a comment\n```']), [])
 })
 
-test('reference pages and design notes may have any shape', () => {
-  assert.equal([...check([], 'docs/reference/a.md'), ...check([], 'docs/design/a.md')], [])
+test('a design note must end with its files, and needs no example', () => {
+  const path = 'docs/design/a.md'
+  const expected = [`${path}: the last "##" heading must be "## Files"`]
+  assert.equal(check(['## One', '## Files'], path), [])
+  assert.equal(check([], path), expected)
+  assert.equal(check(['## Files', '## More'], path), expected)
+})
+
+test('reference pages and the overviews of the design may have any shape', () => {
+  for (const page of ['reference/a', 'design/README', 'design/architecture', 'design/dependencies'])
+    assert.equal(check([], `docs/${page}.md`), [])
 })
 
 test.run()
