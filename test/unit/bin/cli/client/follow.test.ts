@@ -1,15 +1,15 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { UnreachableError } from '../../../../../bin/cli/client/api.ts'
-import { follow } from '../../../../../bin/cli/client/follow.ts'
+import { type FollowOptions, follow } from '../../../../../bin/cli/client/follow.ts'
 
 const test = suite('follow')
 const OUTAGE = new UnreachableError('https://192.0.2.1:6443', new Error('connection refused'))
 const continuation = { follow: 'flotilla get it --watch', cancel: 'flotilla delete it' }
 
 /** Follows a backup whose reads yield these results in turn, and then the last one forever. */
-function followStates(states, options = {}) {
-  const notes = []
+function followStates(states: (string | Error | undefined)[], options: Partial<FollowOptions<string, string>> = {}) {
+  const notes: string[] = []
   const interruption = new AbortController()
   const remaining = [...states]
   const read = async () => {
@@ -18,8 +18,8 @@ function followStates(states, options = {}) {
     if (state instanceof Error) throw state
     return state
   }
-  const session = { signal: interruption.signal, out: { note: (text) => notes.push(text) } }
-  const check = (state) => (state === 'done' ? 'result' : undefined)
+  const session = { signal: interruption.signal, out: { note: (text: string) => void notes.push(text) } }
+  const check = (state: string) => (state === 'done' ? 'result' : undefined)
   const outcome = follow(session, { subject: 'the backup', read, check, ...options }).catch((error) => error)
   return outcome.then((result) => ({ result, notes }))
 }
@@ -42,7 +42,7 @@ test('waits out an outage, but not a permanent error', async () => {
 test('an outage that outlasts the deadline is the error, and the operation continues', async () => {
   const { result, notes } = await followStates([OUTAGE], { timeoutMs: 50, continuation })
   assert.is(result, OUTAGE)
-  assert.match(notes[0], 'stopped waiting: the backup continues')
+  assert.match(notes.join(), 'stopped waiting: the backup continues')
 })
 
 test('a deletion fails the wait, unless it is the goal', async () => {
@@ -59,7 +59,8 @@ test('a timeout names the last progress', async () => {
 test('Ctrl-C tells how to follow and cancel the operation', async () => {
   const { result, notes } = await followStates(['started', 'Ctrl-C'], { continuation })
   assert.is(result.message, 'interrupted')
-  for (const part of ['interrupted: the backup continues', ...Object.values(continuation)]) assert.match(notes[0], part)
+  for (const part of ['interrupted: the backup continues', ...Object.values(continuation)])
+    assert.match(notes.join(), part)
 })
 
 test.run()
