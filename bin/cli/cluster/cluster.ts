@@ -1,13 +1,19 @@
 /** `flotilla etcd`: administers the managed etcd through a server. */
 
-import { Machine } from '../../../crds/machine/machine.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import { MACHINES } from '../../../lib/client/resources.ts'
 import { describeServerOutage } from '../../../lib/domain/diagnosis/server-outage.ts'
-import { CONTROL_PLANE_PATH, type Condition, type MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
+import {
+  CONTROL_PLANE_PATH,
+  type Condition,
+  MEMBERS_PATH,
+  type MemberReport,
+} from '../../../lib/domain/server-api/control-plane.ts'
 import { findHostMachines } from '../../../lib/domain/server-api/membership.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
+import { callRoute, listObjects, type Route } from '../client/objects.ts'
 import { awaitFailoverFromRemovedServer } from '../client/removed-server.ts'
+import { ETCD_MEMBERS } from '../client/routes.ts'
 import type { Session } from '../client/session.ts'
 import { checkFormat } from '../status/assessment-text.ts'
 import { formatCondition } from '../terminal/condition.ts'
@@ -29,36 +35,31 @@ interface Defragmented {
   readonly isFull?: boolean
 }
 
+const STATUS: Route<Cluster> = { method: 'GET', path: MEMBERS_PATH }
+const DEFRAG: Route<Defragmented> = { method: 'POST', path: `${CONTROL_PLANE_PATH}/defrag` }
+const DISARM: Route<{ readonly disarmed: number }> = { method: 'POST', path: `${CONTROL_PLANE_PATH}/disarm` }
 /** Defragmentation rewrites each member's database, which can be gigabytes. */
 const DEFRAG_TIMEOUT_MS = 900_000
 const MACHINES_TIMEOUT_MS = 3_000
 const COLUMNS = ['name', 'id', 'role', 'status', 'version', 'size', 'in use', 'address'].map((name) => ({ name }))
 
-async function requestControlPlane(
-  session: Session,
-  method: 'GET' | 'POST' | 'DELETE',
-  path: string,
-  timeoutMs?: number,
-) {
-  const { api, signal } = session
-  const options = { signal, ...(timeoutMs !== undefined && { timeoutMs }) }
-  return (await api.request(method, `${CONTROL_PLANE_PATH}/${path}`, options)).value
+function removeMemberRoute(member: string): Route<{ readonly removed: string }> {
+  return { method: 'DELETE', path: `${MEMBERS_PATH}/${encodeURIComponent(member)}` }
 }
 
-export async function members(session: Session, { output }: ClusterOptions): Promise<number> {
+export async function members({ api, out, signal }: Session, { output }: ClusterOptions): Promise<number> {
   checkFormat(output)
-  const cluster = (await requestControlPlane(session, 'GET', 'members')) as Cluster
-  const { members: listed } = cluster
-  if (output === 'json') await session.out.json(listed)
-  else await session.out.write(tableOf(listed, session.out.paint))
+  const { members: listed } = await callRoute(api, ETCD_MEMBERS, { signal })
+  if (output === 'json') await out.json(listed)
+  else await out.write(tableOf(listed, out.paint))
   return 0
 }
 
 /** Exits with 1 if the cluster is unhealthy. */
 export async function clusterStatus(session: Session, { output }: ClusterOptions): Promise<number> {
   checkFormat(output)
-  const { out } = session
-  const reported = (await requestControlPlane(session, 'GET', 'members?compare=true')) as Cluster
+  const { api, out, signal } = session
+  const reported = await callRoute(api, STATUS, { query: { compare: 'true' }, signal })
   const cluster = { ...reported, members: await addOutageCauses(reported.members, session) }
   if (output === 'json') await out.json(cluster)
   else {
@@ -73,7 +74,7 @@ export async function clusterStatus(session: Session, { output }: ClusterOptions
 async function addOutageCauses(listed: readonly MemberReport[], session: Session): Promise<readonly MemberReport[]> {
   if (listed.every(({ answers }) => answers)) return listed
   const machines = await withDeadline(session.signal, MACHINES_TIMEOUT_MS, (signal) =>
-    typedClient(session.api).list(Machine, { signal }),
+    listObjects(session.api, MACHINES, { signal }),
   ).catch((error: unknown) => {
     if (isApiError(error, 403)) session.out.warn(`the agents' reports are not shown: ${error.message}`)
     return undefined
@@ -87,30 +88,24 @@ async function addOutageCauses(listed: readonly MemberReport[], session: Session
 }
 
 export async function remove(session: Session, member: string): Promise<number> {
-  const { removed } = (await requestControlPlane(session, 'DELETE', `members/${encodeURIComponent(member)}`)) as {
-    removed: string
-  }
-  await session.out.line(`${removed} removed from the cluster`)
+  const { api, out, signal } = session
+  const { removed } = await callRoute(api, removeMemberRoute(member), { signal })
+  await out.line(`${removed} removed from the cluster`)
   await awaitFailoverFromRemovedServer(session, removed)
   return 0
 }
 
-export async function defrag(session: Session): Promise<number> {
-  const { members: done, isFull } = (await requestControlPlane(
-    session,
-    'POST',
-    'defrag',
-    DEFRAG_TIMEOUT_MS,
-  )) as Defragmented
+export async function defrag({ api, out, signal }: Session): Promise<number> {
+  const { members: done, isFull } = await callRoute(api, DEFRAG, { timeoutMs: DEFRAG_TIMEOUT_MS, signal })
   for (const { name, bytesBefore, bytesAfter } of done)
-    await session.out.line(`${name}: ${sizeOf(bytesBefore)} before, ${sizeOf(bytesAfter)} now`)
-  if (isFull) await session.out.line('writes are still rejected: run "flotilla etcd disarm" to clear the alarm')
+    await out.line(`${name}: ${sizeOf(bytesBefore)} before, ${sizeOf(bytesAfter)} now`)
+  if (isFull) await out.line('writes are still rejected: run "flotilla etcd disarm" to clear the alarm')
   return 0
 }
 
-export async function disarm(session: Session): Promise<number> {
-  const { disarmed } = (await requestControlPlane(session, 'POST', 'disarm')) as { disarmed: number }
-  await session.out.line(disarmed === 0 ? 'no alarm was active' : 'alarm cleared: etcd accepts writes again')
+export async function disarm({ api, out, signal }: Session): Promise<number> {
+  const { disarmed } = await callRoute(api, DISARM, { signal })
+  await out.line(disarmed === 0 ? 'no alarm was active' : 'alarm cleared: etcd accepts writes again')
   return 0
 }
 

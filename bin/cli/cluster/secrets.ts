@@ -1,31 +1,34 @@
 /** `flotilla secrets`: status and rotation of the keys that encrypt Secrets at rest. */
 
 import { SECRET_KEYS_PATH, type SecretsReport } from '../../../lib/domain/server-api/secret-keys.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { noteIfInterrupted } from '../client/continuation.ts'
+import { follow } from '../client/follow.ts'
+import { callRoute, type Route } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 
-const POLL_INTERVAL_MS = 250
+const READ_KEYS: Route<SecretsReport> = { method: 'GET', path: SECRET_KEYS_PATH }
+const ROTATE_KEYS: Route<SecretsReport> = { method: 'POST', path: SECRET_KEYS_PATH }
+/** The pause between two reports, as a multiple of the time that one takes, so that they do not slow the rotation. */
+const PAUSE_FACTOR = 4
 /** The server scans all Secrets to answer. */
 const TIMEOUT_MS = 60_000
 const COLUMNS = ['key', 'created', 'secrets'].map((name) => ({ name }))
 
-async function requestKeyReport({ api, signal }: Session, method: 'GET' | 'POST'): Promise<SecretsReport> {
-  return (await api.request(method, SECRET_KEYS_PATH, { signal, timeoutMs: TIMEOUT_MS })).value as SecretsReport
+async function requestKeyReport({ api, signal }: Session, route: Route<SecretsReport>): Promise<SecretsReport> {
+  return await callRoute(api, route, { signal, timeoutMs: TIMEOUT_MS })
 }
 
-const countOf = ({ keys, unencrypted }: SecretsReport): number =>
+const countSecrets = ({ keys, unencrypted }: SecretsReport): number =>
   keys.reduce((sum, { secrets }) => sum + secrets, unencrypted)
 
 /** Exits with 1 if any Secret is stored unencrypted. */
 export async function secretsStatus(session: Session, { output }: { readonly output?: string }): Promise<number> {
   const { out } = session
-  const report = await requestKeyReport(session, 'GET')
+  const report = await requestKeyReport(session, READ_KEYS)
   if (output === 'json') await out.json(report)
   else {
     const { keys, unencrypted, isRotating, obstacle } = report
-    const total = countOf(report)
+    const total = countSecrets(report)
     await out.line(
       unencrypted > 0
         ? out.paint('bad', `${unencrypted} of ${total} Secrets are not encrypted`)
@@ -42,23 +45,20 @@ export async function secretsStatus(session: Session, { output }: { readonly out
 /** Resolves when the old keys are dropped. The rotation continues after Ctrl-C. */
 export async function rotateSecrets(session: Session): Promise<void> {
   const { out } = session
-  const report = await requestKeyReport(session, 'POST')
-  await out.line(`new key ${report.keys[0]?.name}: re-encrypting all Secrets`)
-  const onError = noteIfInterrupted(session, { subject: 'the rotation', follow: 'flotilla secrets status' })
-  await followRotation(session, report).catch(onError)
+  const requestedMs = performance.now()
+  const started = await requestKeyReport(session, ROTATE_KEYS)
+  const reportMs = performance.now() - requestedMs
+  await out.line(`new key ${started.keys[0]?.name}: re-encrypting all Secrets`)
+  await follow(session, {
+    subject: 'the rotation',
+    initial: started,
+    read: () => requestKeyReport(session, READ_KEYS),
+    check: async (report) => {
+      if (out.isTerminal) await out.write(`\r${report.keys[0]?.secrets} of ${countSecrets(report)} `)
+      return report.isRotating ? undefined : report
+    },
+    minIntervalMs: PAUSE_FACTOR * reportMs,
+    continuation: { follow: 'flotilla secrets status' },
+  })
   await out.line(`${out.isTerminal ? '\r' : ''}all Secrets are encrypted with the new key; the old key is deleted`)
-}
-
-async function followRotation(session: Session, started: SecretsReport): Promise<void> {
-  const { out, signal } = session
-  let report = started
-  let pauseMs = POLL_INTERVAL_MS
-  while (report.isRotating && (await sleep(systemClock, pauseMs, signal))) {
-    const requestedMs = performance.now()
-    report = await requestKeyReport(session, 'GET')
-    // Back off so that polling does not slow down the rotation.
-    pauseMs = Math.max(POLL_INTERVAL_MS, 4 * (performance.now() - requestedMs))
-    if (out.isTerminal) await out.write(`\r${report.keys[0]?.secrets} of ${countOf(report)} `)
-  }
-  signal.throwIfAborted()
 }

@@ -1,28 +1,27 @@
 /** Reads the objects that the image commands work with. */
 import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { waitFor } from '../../../lib/async/wait-for.ts'
 import { LOADED_IMAGES, MACHINES, PODS, UNITS, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
 import { type ImageUser, toImageUser } from '../../../lib/domain/images/usage.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { readMachineInfo, requireSupportedServer } from '../client/fleet-info.ts'
+import { follow } from '../client/follow.ts'
 import { listObjects } from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
 const CONFIRMATION_TIMEOUT_MS = 30_000
-const POLL_MS = 100
 
 export async function listMachines({ api, signal }: Session): Promise<readonly Machine[]> {
-  return (await listObjects(api, MACHINES, { signal })).items as Machine[]
+  return (await listObjects(api, MACHINES, { signal })).items
 }
 
 export async function listRecords({ api, signal }: Session): Promise<readonly LoadedImage[]> {
-  return (await listObjects(api, LOADED_IMAGES, { signal })).items as LoadedImage[]
+  return (await listObjects(api, LOADED_IMAGES, { signal })).items
 }
 
-/** Of the machines that can run pods, in Docker's spelling. */
+/** Lists the architectures of the machines that can run pods, in Docker's spelling. */
 export async function fleetArchitectures(session: Session): Promise<string[]> {
   const machines = (await readMachineInfo(session)).filter(({ hasDocker }) => hasDocker)
   return [...new Set(machines.flatMap(({ architecture }) => architecture ?? []))].toSorted()
@@ -44,7 +43,7 @@ export async function requireFleetImages(
   await requirePermissions(session, permissions, 'for the images of one namespace, pass -n NAMESPACE')
 }
 
-/** Current, unlike the status of a LoadedImage, but without the history. */
+/** Lists the objects that use images. Unlike the status of a LoadedImage, this is current, but omits the history. */
 export async function listImageUsers({ api, signal }: Session, namespace?: string): Promise<ImageUser[]> {
   const types = [...WORKLOAD_TYPES, PODS, ...(namespace === undefined ? [UNITS] : [])]
   const lists = await Promise.all(types.map((type) => listObjects(api, type, { namespace, signal })))
@@ -53,11 +52,11 @@ export async function listImageUsers({ api, signal }: Session, namespace?: strin
 
 /** Waits while a Ready machine is `isPending`. Returns the machines that still are, Ready or not. */
 export async function awaitMachines(session: Session, isPending: (machine: Machine) => boolean): Promise<Machine[]> {
-  const timeoutMs = scaledTimeout(CONFIRMATION_TIMEOUT_MS)
-  const deadlineMs = performance.now() + timeoutMs
-  const check = async (): Promise<Machine[] | undefined> => {
-    const pending = (await listMachines(session)).filter(isPending)
-    return pending.some(isMachineReady) && performance.now() < deadlineMs ? undefined : pending
-  }
-  return waitFor(check, { what: 'the machines', timeoutMs: 2 * timeoutMs, everyMs: POLL_MS, signal: session.signal })
+  return await follow(session, {
+    subject: 'the machines',
+    read: async () => (await listMachines(session)).filter(isPending),
+    check: (pending) => (pending.some(isMachineReady) ? undefined : pending),
+    timeoutMs: scaledTimeout(CONFIRMATION_TIMEOUT_MS),
+    onTimeout: (pending) => pending,
+  })
 }

@@ -18,6 +18,7 @@ import {
 } from '../../../lib/domain/server-api/namespace-images.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 import { requireFeature } from '../client/fleet-info.ts'
+import { callRoute, type Route } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { fleetArchitectures } from './fleet.ts'
@@ -25,6 +26,15 @@ import { requireBuilds } from './source.ts'
 import { listChainIds, planUpload, sendUntilIntact, showProgress, type Transfer, type UploadPlan } from './transfer.ts'
 
 export const NOTHING_REUSED: OfferResult = { reused: [], warnings: [] }
+
+function listImagesRoute(namespace: string): Route<NamespaceImageList> {
+  return { method: 'GET', path: namespaceImagesPath(namespace) }
+}
+
+/** The result has the names of the removed images. */
+function removeImagesRoute(namespace: string): Route<readonly string[]> {
+  return { method: 'DELETE', path: namespaceImagesPath(namespace) }
+}
 
 /** Also reports which of `sharedNames` are available as fleet-wide images. */
 export async function listNamespaceImages(
@@ -35,7 +45,7 @@ export async function listNamespaceImages(
   const { api, signal } = session
   await requireFeature(session, 'NamespaceImages')
   const query = { shared: sharedNames.join() }
-  return (await api.request('GET', namespaceImagesPath(namespace), { query, signal })).value as NamespaceImageList
+  return await callRoute(api, listImagesRoute(namespace), { query, signal })
 }
 
 export async function removeNamespaceImages(
@@ -47,8 +57,8 @@ export async function removeNamespaceImages(
   const { api, out, signal } = session
   await requireFeature(session, 'NamespaceImages')
   const query = { images: words.join(), force: String(force) }
-  const { value: names } = await api.request('DELETE', namespaceImagesPath(namespace), { query, signal })
-  for (const name of names as string[]) await out.line(`${name} removed`)
+  const names = await callRoute(api, removeImagesRoute(namespace), { query, signal })
+  for (const name of names) await out.line(`${name} removed`)
 }
 
 export async function requireNamespaceLoad(session: Session, namespace: string): Promise<void> {

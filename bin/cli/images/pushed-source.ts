@@ -54,8 +54,8 @@ export async function openPushReader(
     builds = (await Promise.all(images.map((image) => findBuilds(image, endpoint, documents)))).flat()
   }
 
-  /** Returns the layers that have not been pushed. */
-  async function collect(diffIds: readonly string[]): Promise<string[]> {
+  /** Adds the pushed layers to `layers`, and returns those that have not been pushed. */
+  async function compressPushedLayers(diffIds: readonly string[]): Promise<string[]> {
     for (const diffId of diffIds) {
       const blob = layers.has(diffId) ? undefined : await findLayer(diffId, builds, endpoint, signal)
       if (blob) layers.set(diffId, await compressLayer(blob, spool))
@@ -64,13 +64,13 @@ export async function openPushReader(
   }
 
   async function readLayers(diffIds: readonly string[]): Promise<ReadonlyMap<string, Content>> {
-    const missing = await collect(diffIds)
+    const missing = await compressPushedLayers(diffIds)
     if (missing.length === 0) return layers
     // The classic store may know a missing layer by several digests, so only the other layers can be listed.
     const others = builds.flatMap((build) => build.blobs.filter((_, at) => !missing.includes(build.diffIds[at] ?? '')))
     wantsLayer = (digest) => !others.includes(digest)
     await push()
-    if ((await collect(missing)).length > 0) throw new Error('Docker has not pushed all layers')
+    if ((await compressPushedLayers(missing)).length > 0) throw new Error('Docker has not pushed all layers')
     return layers
   }
 

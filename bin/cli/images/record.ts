@@ -1,9 +1,10 @@
 /** Writes the LoadedImages of an archive. Names and IDs come from the archive, never from a machine. */
 import type { LoadedImage, LoadedImageSpec } from '../../../crds/image/loaded-image.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { collectionPath, LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
+import { LOADED_IMAGES } from '../../../lib/client/resources.ts'
 import { recordName } from '../../../lib/domain/images/record-name.ts'
 import { type SourceDigests, toDigestAnnotations, toDigestLabels } from '../../../lib/domain/images/source-digests.ts'
+import { createObject, patchObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 interface RecordOptions {
@@ -19,14 +20,11 @@ export async function writeRecord(
   const name = recordName(spec)
   const labels = toDigestLabels(spec.reference, sources)
   const metadata = { name, labels, annotations: toDigestAnnotations(spec.id, sources) }
-  const options = { signal, ...(isDryRun && { query: { dryRun: 'All' } }) }
-  const body = { apiVersion: 'flotilla.dev/v1', kind: LOADED_IMAGES.kind, metadata, spec }
   try {
-    await api.request('POST', collectionPath(LOADED_IMAGES), { ...options, body })
+    await createObject(api, LOADED_IMAGES, { metadata, spec }, { isDryRun, signal })
   } catch (error) {
     if (!isApiError(error, 409)) throw error
-    const contentType = 'application/merge-patch+json'
-    await api.request('PATCH', objectPath(LOADED_IMAGES, name), { ...options, body: { metadata, spec }, contentType })
+    await patchObject(api, LOADED_IMAGES, name, { body: { metadata, spec }, isDryRun, signal })
   }
 }
 

@@ -2,12 +2,13 @@
 import { currentImageStatus, type LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { normalizeReference } from '../../../crds/image/reference.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
+import { LOADED_IMAGES } from '../../../lib/client/resources.ts'
 import { holdsImage } from '../../../lib/domain/images/holders.ts'
 import { findImages } from '../../../lib/domain/images/listing.ts'
 import { describeImageNeed, type ImageUser, toNamedImage } from '../../../lib/domain/images/usage.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { hasFeature } from '../client/fleet-info.ts'
+import { type DeleteOptions, deleteObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { awaitMachines, listImageUsers, listRecords, requireFleetImages } from './fleet.ts'
 import { removeNamespaceImages } from './namespace.ts'
@@ -27,10 +28,10 @@ export async function removeImages(
     const users = await listImageUsers(session)
     for (const record of selected) requireUnused(record, users)
   }
-  const options = { propagationPolicy: 'Background', ...(force && { gracePeriodSeconds: 0 }) }
-  for (const body of [{ ...options, dryRun: ['All'] }, options])
+  const options: DeleteOptions = { propagationPolicy: 'Background', gracePeriodSeconds: force ? 0 : undefined, signal }
+  for (const isDryRun of [true, false])
     for (const { metadata } of selected)
-      await api.request('DELETE', objectPath(LOADED_IMAGES, metadata.name), { body, signal }).catch(ignoreApiError(404))
+      await deleteObject(api, LOADED_IMAGES, metadata.name, { ...options, isDryRun }).catch(ignoreApiError(404))
 
   const keptIds = new Set(records.filter((record) => !selected.has(record)).map(({ spec }) => spec.id))
   const removedIds = [...selected].map(({ spec }) => spec.id).filter((id) => !keptIds.has(id))

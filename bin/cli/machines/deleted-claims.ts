@@ -1,14 +1,13 @@
 /** Protects Terminating claims from a drain on a server of release 0.4.0, which erases them when their pods stop. */
 
-import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
 import { CLAIMS, PODS, VOLUMES } from '../../../lib/client/resources.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
+import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { list } from '../volumes/backups.ts'
 
 /** Throws if draining the machine would erase the data of a claim. */
 export async function checkDeletedClaims(session: Session, machine: string): Promise<void> {
@@ -17,16 +16,16 @@ export async function checkDeletedClaims(session: Session, machine: string): Pro
   await rejectErasure(session, machine).catch(warnIfForbidden(session, effect))
 }
 
-async function rejectErasure(session: Session, machine: string): Promise<void> {
-  const claims = await list<PersistentVolumeClaim>(session, CLAIMS)
+async function rejectErasure({ api, signal }: Session, machine: string): Promise<void> {
+  const { items: claims } = await listObjects(api, CLAIMS, { signal })
   const deleted = claims.filter(({ metadata }) => metadata.deletionTimestamp)
   if (deleted.length === 0) return
-  const volumes = await list<PersistentVolume>(session, VOLUMES)
+  const { items: volumes } = await listObjects(api, VOLUMES, { signal })
   for (const { metadata, spec } of deleted) {
     const { name, namespace } = metadata
     const volume = volumes.find((each) => each.metadata.name === spec.volumeName)
     if (volume === undefined || !isErasedWithClaim(volume)) continue
-    const pods = (await list<Pod>(session, PODS, namespace)).filter(isActive)
+    const pods = (await listObjects(api, PODS, { namespace, signal })).items.filter(isActive)
     const user = pods.find((pod) => pod.spec.nodeName === machine && podSources(pod.spec).claims.includes(name))
     if (user === undefined) continue
     const lines = [

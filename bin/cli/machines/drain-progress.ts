@@ -11,7 +11,6 @@ import { type Replica, toUnitReplica } from '../../../lib/domain/workloads/volum
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { list } from '../volumes/backups.ts'
 import { createTransferPrinter, type Print, type TransferPrinter } from '../volumes/transfers.ts'
 import { awaitReplicas, noteUnavailable } from '../workloads/await-replicas.ts'
 
@@ -34,7 +33,7 @@ export async function trackUnits(session: Session, machine: string): Promise<Uni
       const before = present
       present = await unitsOn(session, machine)
       for (const name of [...before].filter((each) => !present.has(each)).toSorted()) {
-        const unit = (await readObjectIfExists(api, UNITS, name, { signal })) as Unit | undefined
+        const unit = await readObjectIfExists(api, UNITS, name, { signal })
         moved.set(name, unit?.spec.machineName ?? '')
         await print(`unit/${name} left ${machine}${describeDestination(unit)}`)
       }
@@ -48,7 +47,7 @@ export async function warnOfUnavailableUnits(session: Session, progress: UnitPro
   const moved = new Set(Object.keys(progress.result().moved))
   if (moved.size === 0) return
   const read = async (): Promise<Replica[]> =>
-    (await list<Unit>(session, UNITS))
+    (await listObjects(session.api, UNITS, { signal: session.signal })).items
       .filter(({ metadata }) => moved.has(metadata.name) && !metadata.deletionTimestamp)
       .filter(({ spec }) => spec.desiredState !== 'inactive')
       .map(toUnitReplica)
@@ -88,6 +87,7 @@ interface Moves {
 export type MoveProgress = (machine: Readonly<Machine>) => Promise<Moves>
 
 export function trackMoves(session: Session): MoveProgress {
+  const { api, signal } = session
   // The user may be allowed to list the transfers of only these namespaces.
   const namespaces = new Set<string | undefined>()
   const hidden = new Set<string | undefined>()
@@ -98,8 +98,8 @@ export function trackMoves(session: Session): MoveProgress {
     for (const volume of unmoved) namespaces.add(parseSourceKey(volume)?.namespace)
     const transfers: VolumeTransfer[] = []
     for (const namespace of [...namespaces].filter((each) => !hidden.has(each))) {
-      const listed = await list<VolumeTransfer>(session, TRANSFERS, namespace).catch(ignoreApiError(403))
-      transfers.push(...(listed ?? []))
+      const listed = await listObjects(api, TRANSFERS, { namespace, signal }).catch(ignoreApiError(403))
+      transfers.push(...(listed?.items ?? []))
       if (listed) continue
       hidden.add(namespace)
       session.out.note(`warning: you may not list volumetransfers in ${namespace}, so their progress is not shown`)

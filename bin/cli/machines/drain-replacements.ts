@@ -51,5 +51,5 @@ function isStarting({ isAvailable, hasFailed, hasFailedToStart }: Replica): bool
 
 async function listPods({ api, signal }: Session): Promise<Pod[]> {
   const { items } = await listObjects(api, PODS, { labelSelector: `${MANAGED_BY_LABEL}=${MANAGED_BY}`, signal })
-  return (items as Pod[]).filter((pod) => isServiceObject(pod) && isCountedAsActive(pod))
+  return items.filter((pod) => isServiceObject(pod) && isCountedAsActive(pod))
 }

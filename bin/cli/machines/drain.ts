@@ -6,14 +6,14 @@ import { drainTaint, isDraining, withoutDrain } from '../../../crds/machine/drai
 import { REPAIRED_ANNOTATION } from '../../../crds/machine/isolation.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
+import { LEASES, MACHINES } from '../../../lib/client/resources.ts'
 import type { MovableData } from '../../../lib/domain/data-copies/movable.ts'
 import { drainOperation } from '../../../lib/domain/diagnosis/drain.ts'
 import { activeRequest } from '../../../lib/domain/machines/drain-request.ts'
 import type { MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
 import { requireSupportedServer } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
-import { patchWithRetry, readObject } from '../client/objects.ts'
+import { deleteObject, patchWithRetry, readObject } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -67,7 +67,7 @@ export async function removeMachine(session: Session, word: string, options: Opt
 }
 
 async function rejectRequestedMemberRemoval({ api, signal }: Session, name: string): Promise<void> {
-  const machine = (await readObject(api, MACHINES, name, { signal })) as Machine
+  const machine = await readObject(api, MACHINES, name, { signal })
   if (activeRequest(machine)?.etcdMember)
     throw new Error(`${name} is being removed with its server; first run: flotilla machine remove ${name} --cancel`)
 }
@@ -88,7 +88,7 @@ async function requestAndFollow(session: Session, name: string, options: Options
   await checkDeletedClaims(session, name)
   const units = await trackUnits(session, name)
   const awaitReplacements = await trackReplacements(session, name)
-  const joined = activeRequest((await readObject(api, MACHINES, name, { signal })) as Machine)
+  const joined = activeRequest(await readObject(api, MACHINES, name, { signal }))
   const readMovable = (): Promise<MovableData> => readMovableData(session, name, remove || joined?.remove === true)
   const movable = moveVolumes ? await readMovable() : undefined
   // Following the moves of another user needs no permission to list volumes.
@@ -113,7 +113,7 @@ async function requestAndFollow(session: Session, name: string, options: Options
     timeoutMs,
     print,
   }).catch((error: unknown) => {
-    if (signal.aborted && !out.isBroken) noteContinuation(session, machine)
+    if (signal.aborted && !out.isBroken) noteDrainContinues(session, machine)
     throw error
   })
   const drained = outcome === 'done'
@@ -124,17 +124,20 @@ async function requestAndFollow(session: Session, name: string, options: Options
   if (outcome === 'failed') {
     out.note(printable(`error: ${message}`))
     out.note(`${name} stays cordoned; repeat the command, or run: flotilla uncordon ${name}`)
+  } else if (outcome === 'unreachable') {
+    out.note(printable(`error: ${message}`))
+    noteDrainContinues(session, machine)
   } else if (!drained) {
     out.note(
       printable(`error: ${name} is not ${outcome === 'removing' ? 'removed' : 'drained'} after ${timeout}: ${message}`),
     )
-    noteContinuation(session, machine)
+    noteDrainContinues(session, machine)
   }
   if (drained) await warnOfUnavailableUnits(session, units)
   return drained ? 0 : 1
 }
 
-function noteContinuation({ out }: Session, machine: Readonly<Machine>): void {
+function noteDrainContinues({ out }: Session, machine: Readonly<Machine>): void {
   const { name } = machine.metadata
   const operation = drainOperation(name, activeRequest(machine))
   out.note(`the ${operation.type.toLowerCase()} of ${name} continues; to cancel it: ${operation.cancel}`)
@@ -145,22 +148,21 @@ function noteContinuation({ out }: Session, machine: Readonly<Machine>): void {
 async function removeDirectly(session: Session, name: string, member: MemberReport | undefined): Promise<void> {
   await requirePermissions(session, [
     { verb: 'delete', group: MACHINES.group, resource: MACHINES.plural, name },
-    { verb: 'delete', group: 'coordination.k8s.io', resource: 'leases', namespace: MACHINE_LEASES, name },
+    { verb: 'delete', group: LEASES.group, resource: LEASES.plural, namespace: MACHINE_LEASES, name },
   ])
   if (member === undefined) return await deleteMachine(session, name)
   // A deletion that the server would refuse must not cost the member.
   // Its warnings are ignored, because they assume that the member stays.
-  const dryRun = { query: { dryRun: 'All' }, onWarning: () => {}, signal: session.signal }
-  await session.api.request('DELETE', objectPath(MACHINES, name), dryRun)
+  const dryRun = { isDryRun: true, onWarning: () => {}, signal: session.signal }
+  await deleteObject(session.api, MACHINES, name, dryRun)
   await removeMember(session, member)
   await retryWhileSettling(session, () => deleteMachine(session, name).catch(ignoreApiError(404)))
 }
 
 /** Deleting the Machine revokes its certificate. The Lease is deleted too, so that a later machine cannot inherit it. */
 async function deleteMachine({ api, signal }: Session, name: string): Promise<void> {
-  await api.request('DELETE', objectPath(MACHINES, name), { signal })
-  const lease = `/apis/coordination.k8s.io/v1/namespaces/${MACHINE_LEASES}/leases/${name}`
-  await api.request('DELETE', lease, { signal }).catch(ignoreApiError(404))
+  await deleteObject(api, MACHINES, name, { signal })
+  await deleteObject(api, LEASES, name, { namespace: MACHINE_LEASES, signal }).catch(ignoreApiError(404))
 }
 
 /** Unlike `uncordon`, leaves a machine without such an operation as it is. */

@@ -5,8 +5,8 @@ import { MACHINES } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { drainOperation } from '../../../lib/domain/diagnosis/drain.ts'
 import { activeRequest, hasActiveRequest, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { readObjectIfExists } from '../client/objects.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { follow, readerOf, type Wait } from '../client/follow.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import type { Print } from '../volumes/transfers.ts'
@@ -24,7 +24,7 @@ interface Drain {
 }
 
 interface DrainState {
-  readonly outcome: 'pending' | 'copying' | 'draining' | 'removing' | 'done' | 'failed'
+  readonly outcome: 'pending' | 'copying' | 'draining' | 'removing' | 'done' | 'failed' | 'unreachable'
   readonly message: string
   /** Printed when it changes. */
   readonly line?: string | undefined
@@ -34,35 +34,41 @@ interface DrainState {
   readonly leavesReplicas?: true
 }
 
-const POLL_INTERVAL_MS = 200
 /** Running controllers respond within milliseconds. */
 const NO_CONTROLLER_AFTER_MS = 5_000
 const NO_CONTROLLER = 'no controller has started the drain: check that "flotilla controllers" is running and upgraded'
 const PENDING: DrainState = { outcome: 'pending', message: NO_CONTROLLER }
 
-/** Resolves with the final state, or with the latest after the timeout. Rejects if the drain is canceled. */
+/**
+ * Resolves with the final state, with the latest after the timeout, or with `unreachable` if the server does not
+ * return. Rejects if the drain is canceled.
+ */
 export async function followDrain(session: Session, drain: Drain): Promise<DrainState> {
-  const { signal } = session
-  const poll = createPoll(session, drain)
-  let startMs = performance.now()
-  let state = PENDING
   const printLine = printChanges(drain.print)
   const printDetail = printChanges(drain.print)
-  for (;;) {
-    try {
-      state = (await poll()) ?? state
-    } catch (error) {
-      if (signal.aborted || !isTransientError(error)) throw error
+  let lastCopyMs = 0
+  const check = async (state: DrainState, { elapsedMs, restartTimeout }: Wait): Promise<DrainState | undefined> => {
+    if (state.outcome === 'copying') {
+      lastCopyMs = elapsedMs
+      restartTimeout()
     }
-    if (state.outcome === 'copying') startMs = performance.now()
-    const elapsedMs = performance.now() - startMs
-    const line = state === PENDING && elapsedMs > NO_CONTROLLER_AFTER_MS ? NO_CONTROLLER : state.line
-    if (state.outcome === 'done') await drain.awaitReplacements(drain.timeoutMs - elapsedMs, printDetail)
-    await printLine(line)
+    const remainingMs = drain.timeoutMs - (elapsedMs - lastCopyMs)
+    if (state.outcome === 'done') await drain.awaitReplacements(remainingMs, printDetail)
+    await printLine(state === PENDING && elapsedMs > NO_CONTROLLER_AFTER_MS ? NO_CONTROLLER : state.line)
     await printDetail(state.detail)
-    if (state.outcome === 'done' || state.outcome === 'failed' || elapsedMs >= drain.timeoutMs) return state
-    await sleep(systemClock, Math.min(POLL_INTERVAL_MS, drain.timeoutMs - elapsedMs), signal)
-    signal.throwIfAborted()
+    return state.outcome === 'done' || state.outcome === 'failed' ? state : undefined
+  }
+  try {
+    return await follow(session, {
+      subject: `the drain of ${drain.machine.metadata.name}`,
+      read: createReader(session, drain),
+      check,
+      timeoutMs: drain.timeoutMs,
+      onTimeout: (state) => state,
+    })
+  } catch (error) {
+    if (session.signal.aborted || !isTransientError(error)) throw error
+    return { outcome: 'unreachable', message: errorMessage(error) }
   }
 }
 
@@ -75,26 +81,28 @@ function printChanges(print: Print): (line: string | undefined) => Promise<void>
   }
 }
 
-/** The returned function prints what has moved, and resolves with undefined if the status is out of date. */
-function createPoll(session: Session, drain: Drain): () => Promise<DrainState | undefined> {
-  const { api, signal } = session
-  const { name, uid } = drain.machine.metadata
+/** The returned function prints what has moved. It repeats the previous state while the status is out of date. */
+function createReader(session: Session, drain: Drain): () => Promise<DrainState> {
+  const { name } = drain.machine.metadata
+  const readMachine = readerOf(session, MACHINES, drain.machine)
   const request = activeRequest(drain.machine)
   const pollMoves = trackMoves(session)
   let latest = drain.machine
+  let state = PENDING
   return async () => {
     // Read the machine first, so that its status is no newer than the units and transfers.
-    const current = (await readObjectIfExists(api, MACHINES, name, { signal })) as Machine | undefined
-    const exists = current !== undefined && current.metadata.uid === uid
-    if (exists) latest = current
+    const current = await readMachine()
+    latest = current ?? latest
     const { unmoved, isStopping } = await pollMoves(latest)
     await drain.units.poll(drain.print)
-    if (!exists) return describeDeletion(latest, unmoved)
+    if (current === undefined) return describeDeletion(latest, unmoved)
     const isCanceled = request
       ? latest.spec?.drain?.id !== request.id
       : !isDraining(latest) && !hasActiveRequest(latest)
     if (isCanceled) throw new Error(`the ${drainOperation(name, request).type.toLowerCase()} of ${name} was canceled`)
-    return request || hasActiveRequest(latest) ? readRequestState(latest, isStopping) : readDrainState(latest)
+    const reported = request || hasActiveRequest(latest) ? readRequestState(latest, isStopping) : readDrainState(latest)
+    state = reported ?? state
+    return state
   }
 }
 

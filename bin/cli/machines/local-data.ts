@@ -1,6 +1,5 @@
 /** Reads the data that a drain moves or leaves. The warnings about it come from the server. */
 
-import type { Unit } from '../../../crds/unit/unit.ts'
 import { UNITS, VOLUMES } from '../../../lib/client/resources.ts'
 import { ownerKey } from '../../../lib/domain/data-copies/copies.ts'
 import { findMovableData, type MovableData } from '../../../lib/domain/data-copies/movable.ts'
@@ -8,9 +7,9 @@ import { MAX_NAMED, type SoleCopy } from '../../../lib/domain/data-copies/on-mac
 import { findStayingCopies, findStayingState, listStatePaths } from '../../../lib/domain/data-copies/staying.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
+import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { list } from '../volumes/backups.ts'
 import { listCopies } from '../volumes/copies.ts'
 import { warnIfUnchecked } from '../volumes/unchecked.ts'
 
@@ -41,8 +40,14 @@ interface LocalData {
   readonly keptCopies?: readonly KeptCopy[]
 }
 
-export async function readMovableData(session: Session, machine: string, isRemoval: boolean): Promise<MovableData> {
-  return findMovableData(machine, await list(session, VOLUMES), await list(session, UNITS), isRemoval)
+export async function readMovableData(
+  { api, signal }: Session,
+  machine: string,
+  isRemoval: boolean,
+): Promise<MovableData> {
+  const { items: volumes } = await listObjects(api, VOLUMES, { signal })
+  const { items: units } = await listObjects(api, UNITS, { signal })
+  return findMovableData(machine, volumes, units, isRemoval)
 }
 
 /** Prints the data that stays, unless the server's warnings name all of it. */
@@ -69,9 +74,9 @@ function describeLocalData({ volumes = [], unitState = [], keptCopies = [] }: Lo
 export async function readLocalData(session: Session, machine: string, moving?: MovableData): Promise<LocalData> {
   const omit = warnIfForbidden(session, `not all data on ${machine} is listed`)
   const allCopies = await listCopies(session, undefined).catch(omit)
-  const allUnits = await list<Unit>(session, UNITS).catch(omit)
+  const allUnits = await listObjects(session.api, UNITS, { signal: session.signal }).catch(omit)
   const copies = findStayingCopies(machine, allCopies ?? [], moving)
-  const units = findStayingState(machine, allUnits ?? [], moving)
+  const units = findStayingState(machine, allUnits?.items ?? [], moving)
   const volumes = copies.filter(isInVolumeList).map(toLocalVolume)
   const unitState = units.map((unit) => ({ unit: unit.metadata.name, directories: listStatePaths(unit) }))
   const keptCopies = copies.filter((each) => !each.isCurrent && !isInVolumeList(each)).map(toKeptCopy)

@@ -30,10 +30,10 @@ export async function changeSpec(
   buildPatch: (machine: Readonly<Machine>) => object | undefined,
 ): Promise<Changed> {
   const { patch, stored } = await patchWithRetry(session, MACHINES, name, (machine) => {
-    const spec = buildPatch(machine as Machine)
+    const spec = buildPatch(machine)
     return { patch: spec && { spec } }
   })
-  return { machine: stored as Machine, isChanged: patch !== undefined }
+  return { machine: stored, isChanged: patch !== undefined }
 }
 
 /** Resolves with the stored Machine. */

@@ -1,6 +1,5 @@
 /** The part of `flotilla machine remove` that concerns a machine that is also a server. */
 
-import { setTimeout as delay } from 'node:timers/promises'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
@@ -18,12 +17,13 @@ import {
   isVoter,
 } from '../../../lib/domain/server-api/membership.ts'
 import { hasFeature } from '../client/fleet-info.ts'
+import { follow } from '../client/follow.ts'
+import { listObjects } from '../client/objects.ts'
 import { hasPermission } from '../client/permissions.ts'
 import { awaitFailoverFromRemovedServer } from '../client/removed-server.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { list } from '../volumes/backups.ts'
 import { warnIfUnchecked } from '../volumes/unchecked.ts'
 
 interface Fleet {
@@ -78,14 +78,15 @@ export async function chooseMember(
   return member
 }
 
-async function readFleet(session: Session): Promise<Fleet> {
-  const members = await readMembers(session.api, session.signal)
+async function readFleet({ api, signal }: Session): Promise<Fleet> {
+  const members = await readMembers(api, signal)
   if (members === undefined) return { members: [], machines: [] }
   if (countTolerableFailures(members) < 0)
     throw new QuorumError(
       'etcd has no quorum, so nothing can be removed: start the servers that "flotilla etcd status" lists as unreachable, or see "When most servers are lost" in the manual',
     )
-  return { members, machines: await list<Machine>(session, MACHINES) }
+  const { items: machines } = await listObjects(api, MACHINES, { signal })
+  return { members, machines }
 }
 
 /** Pure. The fleet's only server stays. */
@@ -125,16 +126,27 @@ export async function removeMember(session: Session, { id }: MemberReport): Prom
   await retryWhileSettling(session, () => deleteMember(session.api, id, session.signal))
 }
 
+/** An outdated list may still name a removed member, so it must stay listed for `RECHECK_DELAY_MS`. */
+async function isStillListed(session: Session, member: MemberReport): Promise<boolean> {
+  let firstListedMs: number | undefined
+  return await follow(session, {
+    subject: `the removal of etcd member ${displayName(member)}`,
+    read: async () => (await readMembers(session.api, session.signal)) ?? [],
+    check: (members, { elapsedMs }) => {
+      if (!members.some(({ id }) => id === member.id)) return false
+      firstListedMs ??= elapsedMs
+      return elapsedMs - firstListedMs >= RECHECK_DELAY_MS ? true : undefined
+    },
+    timeoutMs: SETTLE_TIMEOUT_MS,
+    onTimeout: () => true,
+  })
+}
+
 /** Reports whether the member is gone, as etcd sees it. */
 export async function reportMember(session: Session, name: string, member: MemberReport): Promise<void> {
-  const { api, out, signal } = session
-  const isListed = async (): Promise<boolean> => {
-    const members = await retryWhileSettling(session, () => readMembers(api, signal))
-    return members?.some(({ id }) => id === member.id) ?? false
-  }
-  if (await isListed()) await delay(RECHECK_DELAY_MS, undefined, { signal })
+  const { out } = session
   const memberName = printable(displayName(member))
-  if (await isListed()) {
+  if (await isStillListed(session, member)) {
     out.note(`warning: ${name} is still an etcd member; an administrator must run: flotilla etcd remove ${memberName}`)
     return
   }

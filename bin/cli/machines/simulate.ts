@@ -1,10 +1,10 @@
 /** `flotilla simulate` and `flotilla drain --dry-run`: prints the server's prediction. */
-import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
 import { isKnownUnreadable } from '../../../lib/domain/machines/state.ts'
-import * as simulation from '../../../lib/domain/workloads/simulation.ts'
-import { readObject } from '../client/objects.ts'
+import { describeImpact } from '../../../lib/domain/workloads/simulation.ts'
+import { callRoute, readObject } from '../client/objects.ts'
+import { SIMULATION } from '../client/routes.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { machineNameOf } from './drain.ts'
@@ -14,25 +14,28 @@ type Options = Readonly<{ zone?: string; each?: boolean; moveVolumes?: boolean; 
 const VERBS = { failure: 'Losing', drain: 'Draining', update: 'Updating' } as const
 
 /** Returns 1 if something would be down or blocked. */
-export async function simulate(session: Session, what: keyof typeof VERBS, words: readonly string[], options: Options) {
+export async function simulate(
+  session: Session,
+  what: keyof typeof VERBS,
+  words: readonly string[],
+  options: Options,
+): Promise<number> {
   const { api, out, signal } = session
   const { zone, each = false, output } = options
   if (options.moveVolumes) throw new Error('--dry-run does not simulate --move-volumes; omit one of them')
   if (what === 'failure' && each === Boolean(words[0] ?? zone))
     throw new Error('name machines or a --zone, or use --each')
-  const body = { scenario: each ? 'each' : what, machines: words.map(machineNameOf), zone }
-  const { value } = await api.request('POST', simulation.SIMULATION_PATH, { body, signal })
-  const { ok, results } = value as simulation.SimulationReport
+  const machines = words.map(machineNameOf)
+  const report = await callRoute(api, SIMULATION, { body: { scenario: each ? 'each' : what, machines, zone }, signal })
+  const { ok, results } = report
   const lines = results.flatMap((impact) => [
     `${VERBS[what]} ${impact.machines.join(', ')}: ${impact.ok ? out.paint('good', 'safe') : out.paint('bad', 'not safe')}`,
-    ...simulation
-      .describeImpact(impact)
-      .map(([heading, all]) => `  ${[heading, ...all.map(printable)].join('\n    ')}`),
+    ...describeImpact(impact).map(([heading, all]) => `  ${[heading, ...all.map(printable)].join('\n    ')}`),
     '',
   ])
   const verdict = ok ? 'nothing would stay down' : 'something would be down or blocked'
-  await out.line(output ? JSON.stringify(value, null, 4) : [...lines, verdict].join('\n'))
-  if (what === 'drain' && !output) for (const machine of body.machines) await noteLocalData(session, machine)
+  await out.line(output ? JSON.stringify(report, null, 4) : [...lines, verdict].join('\n'))
+  if (what === 'drain' && !output) for (const machine of machines) await noteLocalData(session, machine)
   return ok ? 0 : 1
 }
 
@@ -47,6 +50,6 @@ async function noteLocalData(session: Session, machine: string): Promise<void> {
   session.out.note(printable(`a drain leaves the data of ${volumes.join(', ')} on ${machine}`))
   const { api, signal } = session
   const stored = await readObject(api, MACHINES, machine, { signal }).catch(ignoreApiError(403))
-  if (!isKnownUnreadable(stored as Machine | undefined))
+  if (!isKnownUnreadable(stored))
     session.out.note(printable(`to move it with its applications, run: flotilla drain ${machine} --move-volumes`))
 }

@@ -17,24 +17,22 @@ export async function runRolloutAction(session: Session, step: Step, words: read
     throw new Error(`specify a policy: ${policies.map(({ metadata }) => metadata.name).join(', ')}`)
   for (const { metadata } of policies) {
     const { name } = metadata
-    const { message: result } = await patchWithRetry(session, UPDATE_POLICIES, name, (object) =>
-      ROLLOUT_ACTIONS[step](object as unknown as Policy),
-    )
+    const { message: result } = await patchWithRetry(session, UPDATE_POLICIES, name, ROLLOUT_ACTIONS[step])
     await session.out.line(`updatepolicy/${name} ${result}`)
     if (step !== 'pause' && step !== 'resume') await warnIfPaused(session, name)
   }
 }
 
 async function warnIfPaused({ api, signal, out }: Session, name: string): Promise<void> {
-  const { spec } = (await readObject(api, UPDATE_POLICIES, name, { signal })) as unknown as Policy
+  const { spec } = await readObject(api, UPDATE_POLICIES, name, { signal })
   if (spec.paused) out.note(`the policy is paused: flotilla update resume ${name}`)
 }
 
 export async function reboot(session: Session, words: readonly string[]): Promise<void> {
   const policies = await allPolicies(session)
   for (const name of words.map(machineNameOf)) {
-    const { message: result } = await patchWithRetry(session, MACHINES, name, (object) =>
-      createRebootPatch(object as unknown as Machine, policies),
+    const { message: result } = await patchWithRetry(session, MACHINES, name, (machine) =>
+      createRebootPatch(machine, policies),
     )
     await session.out.line(`machine/${name} ${result}`)
   }

@@ -1,7 +1,7 @@
 /** `flotilla update status`: summarizes each UpdatePolicy and its machines. */
 
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { isFinished, type Upgrade } from '../../../crds/upgrade/upgrade.ts'
+import { isFinished } from '../../../crds/upgrade/upgrade.ts'
 import { MACHINES, UPGRADES } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { summarizeUpdate } from '../../../lib/domain/diagnosis/update.ts'
@@ -46,12 +46,11 @@ export async function updateStatus(
 ): Promise<void> {
   if (output !== undefined && output !== 'json') throw new Error('-o takes json')
   const { api, out, signal } = session
-  const [shown, all, { items }] = await Promise.all([
+  const [shown, all, { items: machines }] = await Promise.all([
     namedPolicies(session, words),
     allPolicies(session),
     listObjects(api, MACHINES, { signal }),
   ])
-  const machines = items as unknown as readonly Readonly<Machine>[]
   const now = new Date()
   const shares = assignMachines(all, machines)
   const statuses = shown.map((policy) => statusOf(policy, shares.get(policy.metadata.name)?.machines ?? [], now))
@@ -65,7 +64,7 @@ async function printUpgrade({ api, out, signal }: Session): Promise<void> {
   const list = await listObjects(api, UPGRADES, { signal })
     .catch(explainOldServer({ api, signal }))
     .catch(warnIfForbidden({ out }, 'upgrades of Flotilla are not shown'))
-  const upgrade = list?.items[0] as Upgrade | undefined
+  const upgrade = list?.items[0]
   if (upgrade?.status === undefined || isFinished(upgrade)) return
   const { phase, message } = upgrade.status
   await out.line(`upgrade/${upgrade.metadata.name} ${out.paint(TONES[phase] ?? 'bold', phase)}: ${printable(message)}`)

@@ -1,8 +1,8 @@
 /** `flotilla update window`. */
 import { validateWindow } from '../../../crds/update-policy/reboot-windows.ts'
-import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import { UPDATE_POLICIES } from '../../../lib/client/resources.ts'
+import { createObject, patchObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 interface WindowOptions {
@@ -18,12 +18,9 @@ export async function setWindow({ api, out, signal }: Session, start: string, op
   const problem = validateWindow(window)
   if (problem !== undefined) throw new Error(`invalid window: ${problem}`)
 
-  const client = typedClient(api)
   const spec = { windows: [window] }
-  const patched = await client
-    .patch(UpdatePolicy, name, { type: 'merge', body: { spec }, signal })
-    .catch(ignoreApiError(404))
-  if (patched === undefined) await client.create(UpdatePolicy, { metadata: { name }, spec }, { signal })
+  const patched = await patchObject(api, UPDATE_POLICIES, name, { body: { spec }, signal }).catch(ignoreApiError(404))
+  if (patched === undefined) await createObject(api, UPDATE_POLICIES, { metadata: { name }, spec }, { signal })
   await out.line(
     `updatepolicy/${name} ${patched ? 'configured' : 'created'}: its window opens at ${start} (${timezone}) for ${length}`,
   )

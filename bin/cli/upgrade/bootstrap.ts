@@ -1,7 +1,6 @@
 /** Upgrades the hosts that the controller cannot, one at a time. Only this part of the rollout needs the terminal. */
 import { randomUUID } from 'node:crypto'
-import { Machine, UpdatePolicy } from '../../../crds/index.ts'
-import { waitFor } from '../../../lib/async/wait-for.ts'
+import { MACHINES, UPDATE_POLICIES } from '../../../lib/client/resources.ts'
 import type { CheckSettings } from '../../../lib/domain/update/health-gates.ts'
 import { findReboot, REBOOT_WAIT_MS } from '../../../lib/domain/update/rebooting.ts'
 import { findDownMember, readCheckSettings } from '../../../lib/domain/upgrade/checks.ts'
@@ -9,14 +8,15 @@ import type { Attempt } from '../../../lib/domain/upgrade/facts.ts'
 import { attemptLimitMs } from '../../../lib/domain/upgrade/hosts.ts'
 import { ATTEMPT_PHASES, type HostProgress } from '../../../lib/domain/upgrade/progress.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { follow } from '../client/follow.ts'
+import { listObjects } from '../client/objects.ts'
 import { type Host, runsServer, type Target } from './plan.ts'
-import { list, retryFor, toHostName, type UpgradeSession } from './survey.ts'
+import { retryFor, toHostName, type UpgradeSession } from './survey.ts'
 
 export type Timing = Pick<CheckSettings, 'soakMs' | 'timeoutMs'>
 
-/** For the control plane to recover from a server's restart. */
+/** How long the control plane may take to recover from a server's restart. */
 export const RECOVERY_MS = 60_000
-const REBOOT_POLL_MS = 2_000
 
 /** Stops at the first failure, and returns the number of upgraded hosts. */
 export async function bootstrap(session: UpgradeSession, targets: readonly Target[], timing: Timing): Promise<number> {
@@ -75,15 +75,24 @@ async function upgradeHost(session: UpgradeSession, target: Target, timing: Timi
 }
 
 async function waitForReboots(session: UpgradeSession): Promise<void> {
-  const { reporter, signal } = session
-  const check = async (): Promise<true | undefined> => {
-    const reboot = findReboot(await list(session, UpdatePolicy), await list(session, Machine))
-    if (reboot === undefined) return true
-    await reporter.line(`waiting for ${reboot}`)
-    return undefined
-  }
-  const options = { what: 'waiting for reboots', timeoutMs: REBOOT_WAIT_MS, everyMs: REBOOT_POLL_MS, signal }
-  await waitFor(() => retryFor(session, RECOVERY_MS, check), options)
+  const { api, reporter, signal } = session
+  await follow(session, {
+    subject: 'reboots',
+    read: async () => ({
+      policies: await listObjects(api, UPDATE_POLICIES, { signal }),
+      machines: await listObjects(api, MACHINES, { signal }),
+    }),
+    check: async ({ policies, machines }) => {
+      const reboot = findReboot(policies.items, machines.items)
+      if (reboot === undefined) return true
+      await reporter.line(`waiting for ${reboot}`)
+      return undefined
+    },
+    timeoutMs: REBOOT_WAIT_MS,
+    onTimeout: () => {
+      throw new Error(`waiting for reboots: timed out after ${REBOOT_WAIT_MS} ms`)
+    },
+  })
 }
 
 /** Rejects unless the quorum can spare the host. */

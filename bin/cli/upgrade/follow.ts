@@ -4,24 +4,24 @@ import {
   currentStatus,
   type HostStatus,
   isCanceled,
-  Upgrade,
+  type Upgrade,
   type UpgradeStatus,
 } from '../../../crds/upgrade/upgrade.ts'
-import { formatOperation } from '../../../lib/domain/diagnosis/report.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { UPGRADES } from '../../../lib/client/resources.ts'
 import { REBOOT_WAIT_MS } from '../../../lib/domain/update/rebooting.ts'
 import { UPGRADE_OPERATION } from '../../../lib/domain/upgrade/progress.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { follow } from '../client/follow.ts'
+import { listObjects } from '../client/objects.ts'
+import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
 import { SERVER_REMEDY } from './plan.ts'
-import { list, retryFor, type UpgradeSession } from './survey.ts'
+import type { UpgradeSession } from './survey.ts'
 
 export const INCOMPLETE = 'the upgrade is incomplete; fix the errors above and run this again to continue'
 
-const POLL_MS = 500
-/** A single server is down until it has rolled back a broken package. */
-const OUTAGE_MS = 600_000
 /** How long the controllers may take to accept a request, or to report that a host is overdue. */
 const CONTROLLER_WAIT_MS = 120_000
 
@@ -34,22 +34,29 @@ export async function followUpgrade(
   requested: Upgrade,
   targets: readonly string[] = [],
 ): Promise<UpgradeStatus> {
-  const { out, signal } = session
-  let upgrade = requested
-  let changedAtMs = performance.now()
+  let previous = requested
+  let changedAtMs = 0
   try {
-    for (;;) {
-      await printProgress(session, upgrade, targets)
-      const status = currentStatus(upgrade)
-      if (status && status.phase !== 'RollingOut') return status
-      requireController(upgrade, performance.now() - changedAtMs)
-      const latest = await poll(session, upgrade)
-      if (latest.metadata.resourceVersion !== upgrade.metadata.resourceVersion) changedAtMs = performance.now()
-      upgrade = latest
-    }
-  } finally {
-    if (signal.aborted)
-      out.note(['interrupted: the upgrade continues', ...formatOperation(UPGRADE_OPERATION)].join('\n  '))
+    return await follow(session, {
+      subject: 'the upgrade',
+      initial: requested,
+      read: () => readLatest(session, previous),
+      check: async (upgrade, { elapsedMs }) => {
+        if (upgrade.metadata.resourceVersion !== previous.metadata.resourceVersion) changedAtMs = elapsedMs
+        previous = upgrade
+        await printProgress(session, upgrade, targets)
+        const status = currentStatus(upgrade)
+        if (status && status.phase !== 'RollingOut') return status
+        requireController(upgrade, elapsedMs - changedAtMs)
+        return undefined
+      },
+      continuation: UPGRADE_OPERATION,
+    })
+  } catch (error) {
+    const hasLostContact = !session.signal.aborted && (isTransientError(error) || isApiError(error))
+    for (const { name } of hasLostContact ? listInstalling(previous) : [])
+      await session.reporter.host({ name, phase: 'Unknown', message: errorMessage(error) }, previous.spec.version)
+    throw error
   }
 }
 
@@ -92,17 +99,12 @@ async function printProgress(
   if (status.phase === 'RollingOut' && status.waitingFor) await reporter.line(`waiting for ${status.waitingFor}`)
 }
 
-async function poll(session: UpgradeSession, previous: Upgrade): Promise<Upgrade> {
-  const { reporter, signal } = session
-  await sleep(systemClock, POLL_MS, signal)
-  signal.throwIfAborted()
-  // A list distinguishes a deleted object from a server that predates the kind.
-  const [latest] = await retryFor(session, OUTAGE_MS, () => list(session, Upgrade)).catch(async (error: unknown) => {
-    signal.throwIfAborted()
-    for (const { name } of listInstalling(previous))
-      await reporter.host({ name, phase: 'Unknown', message: errorMessage(error) }, previous.spec.version)
-    throw error
-  })
+/** Resolves with `previous` while a server that predates the kind responds, as after a rollback. */
+async function readLatest({ api, signal }: UpgradeSession, previous: Upgrade): Promise<Upgrade> {
+  // A list distinguishes such a server from a deleted object.
+  const list = await listObjects(api, UPGRADES, { signal }).catch(ignoreApiError(404))
+  if (list === undefined) return previous
+  const [latest] = list.items
   if (latest === undefined) throw new Error(`upgrade/${previous.metadata.name} was deleted`)
   if (!hasSamePackages(latest, previous.spec.packages))
     throw new Error(`another package of ${latest.spec.version} has replaced this one; to follow it: flotilla upgrade`)

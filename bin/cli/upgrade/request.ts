@@ -1,10 +1,11 @@
 /** Hands an upgrade to the fleet: stores the packages on its hosts, and reads and writes the Upgrade. */
 
-import { UPGRADE_NAME, Upgrade, type UpgradePackage, type UpgradeSpec } from '../../../crds/upgrade/upgrade.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import { UPGRADE_NAME, type Upgrade, type UpgradePackage, type UpgradeSpec } from '../../../crds/upgrade/upgrade.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { UPGRADES } from '../../../lib/client/resources.ts'
 import { BACKUP_PATH } from '../../../lib/domain/server-api/backup.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { createObject, patchObject, readObjectIfExists } from '../client/objects.ts'
 import type { Permission } from '../client/permissions.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
@@ -15,31 +16,30 @@ import { retryFor, type UpgradeSession } from './survey.ts'
 const MIN_HOLDERS = 2
 
 export const UPGRADE_PERMISSIONS: readonly Permission[] = [
-  ...['get', 'list', 'create', 'patch'].map((verb) => ({ verb, group: Upgrade.group, resource: Upgrade.plural })),
-  { verb: 'create', group: Upgrade.group, resource: 'machines', subresource: 'exec' },
+  ...['get', 'list', 'create', 'patch'].map((verb) => ({ verb, group: UPGRADES.group, resource: UPGRADES.plural })),
+  { verb: 'create', group: UPGRADES.group, resource: 'machines', subresource: 'exec' },
   { verb: 'get', path: BACKUP_PATH },
 ]
 
 /** Also undefined if the server predates the kind. */
 export function readUpgrade({ api, signal }: Session): Promise<Upgrade | undefined> {
-  return typedClient(api).get(Upgrade, UPGRADE_NAME, { signal }).catch(ignoreApiError(404))
+  return readObjectIfExists(api, UPGRADES, UPGRADE_NAME, { signal })
 }
 
 export function cancelUpgrade({ api, signal }: Session): Promise<Upgrade> {
-  return typedClient(api).patch(Upgrade, UPGRADE_NAME, { type: 'merge', body: { spec: { cancel: true } }, signal })
+  return patchObject(api, UPGRADES, UPGRADE_NAME, { body: { spec: { cancel: true } }, signal })
 }
 
 /** Replaces any earlier request. */
 export function writeUpgrade({ api, signal }: Session, spec: UpgradeSpec): Promise<Upgrade> {
-  const client = typedClient(api)
   const write = async (): Promise<Upgrade> => {
     try {
-      return await client.create(Upgrade, { metadata: { name: UPGRADE_NAME }, spec }, { signal })
+      return await createObject(api, UPGRADES, { metadata: { name: UPGRADE_NAME }, spec }, { signal })
     } catch (error) {
       if (isApiError(error, 404)) throw new Error(`the servers must be upgraded first; ${SERVER_REMEDY}`)
       if (!isApiError(error, 409)) throw error
       const body = [{ op: 'replace', path: '/spec', value: spec }]
-      return client.patch(Upgrade, UPGRADE_NAME, { type: 'json', body, signal })
+      return patchObject(api, UPGRADES, UPGRADE_NAME, { type: 'json', body, signal })
     }
   }
   return retryTransient(signal, write, { untilMs: performance.now() + RECOVERY_MS })

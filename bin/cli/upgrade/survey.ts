@@ -4,12 +4,10 @@ import { readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
-import { Lease, Machine } from '../../../crds/index.ts'
-import type { Kind, ObjectOf } from '../../../crds/kind/kind.ts'
+import type { Lease, Machine } from '../../../crds/index.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
-import { DIAGNOSIS_PATH, type FleetReport } from '../../../lib/domain/diagnosis/report.ts'
+import { LEASES, MACHINES } from '../../../lib/client/resources.ts'
 import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../../lib/domain/server-api/server-status.ts'
 import { explainUnavailable, mayRunPackage } from '../../../lib/domain/upgrade/eligibility.ts'
 import { type HostName, type Hosts, LOCAL_HOST } from '../../../lib/domain/upgrade/hosts.ts'
@@ -17,6 +15,8 @@ import { DATA_DIR } from '../../../lib/os/installation.ts'
 import { hasCommonCa } from '../../../lib/pki/certificates.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { callRoute, listObjects } from '../client/objects.ts'
+import { FLEET_REPORT } from '../client/routes.ts'
 import type { Session } from '../client/session.ts'
 import { type Host, runsServer, type Server } from './plan.ts'
 import type { Reporter } from './reporter.ts'
@@ -28,15 +28,6 @@ export interface UpgradeSession extends Session {
 
 const INSPECT_TIMEOUT_MS = 15_000
 const RETRY_MS = 1_000
-
-export async function list<K extends Kind>(
-  { api, signal }: Session,
-  kind: K,
-  fieldSelector = '',
-): Promise<readonly ObjectOf<K>[]> {
-  const { items } = await typedClient(api).list(kind, { fieldSelector, signal })
-  return items
-}
 
 /** Repeats a call through restarts of the agent and the server, and rejects with its last error. */
 export function retryFor<T>({ signal }: Session, durationMs: number, call: () => Promise<T>): Promise<T> {
@@ -51,7 +42,7 @@ export function toHostName({ machine }: Host): HostName {
 
 /** Rejects if the caller may not run commands on machines. */
 export async function inspectHosts(session: UpgradeSession, version: string): Promise<Host[]> {
-  const machines = await list(session, Machine)
+  const { items: machines } = await listObjects(session.api, MACHINES, { signal: session.signal })
   const hosts = await Promise.all(machines.map((machine) => inspectMachine(session, machine, version)))
   if (!(await isRootOnServer(session))) return hosts
   const local = await inspect(session, { name: hostname(), machine: undefined }, version)
@@ -90,15 +81,12 @@ function isAccessDenied(error: unknown): boolean {
   return isApiError(error, 401, 403)
 }
 
-export async function listServers(session: Session): Promise<Server[]> {
-  const leases = await list(session, Lease, 'metadata.namespace=kube-system')
+export async function listServers({ api, signal }: Session): Promise<Server[]> {
+  const { items: leases } = await listObjects(api, LEASES, { fieldSelector: 'metadata.namespace=kube-system', signal })
   const serverLeases = leases.filter(({ metadata }) => metadata.name.startsWith('flotilla-server-'))
   if (serverLeases.length > 0) return serverLeases.map(toServer)
   // A server on the embedded store has no Lease, and release 0.2.0 has no report either.
-  const response = await session.api
-    .request('GET', DIAGNOSIS_PATH, { signal: session.signal })
-    .catch(ignoreApiError(404))
-  const report = response?.value as FleetReport | undefined
+  const report = await callRoute(api, FLEET_REPORT, { signal }).catch(ignoreApiError(404))
   return [{ address: 'the server', version: report?.serverVersion }]
 }
 
@@ -110,7 +98,8 @@ function toServer({ metadata, spec }: Lease): Server {
   }
 }
 
-export async function readLeaderIdentity(session: Session): Promise<string | undefined> {
-  const [lease] = await list(session, Lease, `metadata.namespace=default,metadata.name=${CONTROLLERS_LEASE}`)
-  return lease?.spec?.holderIdentity ?? undefined
+export async function readLeaderIdentity({ api, signal }: Session): Promise<string | undefined> {
+  const fieldSelector = `metadata.namespace=default,metadata.name=${CONTROLLERS_LEASE}`
+  const { items: leases } = await listObjects(api, LEASES, { fieldSelector, signal })
+  return leases[0]?.spec?.holderIdentity ?? undefined
 }

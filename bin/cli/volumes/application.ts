@@ -8,10 +8,11 @@ import {
   type VolumeTransfer,
   wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
-import { noteIfInterrupted } from '../client/continuation.ts'
+import { follow } from '../client/follow.ts'
 import type { Session } from '../client/session.ts'
+import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
-import { pollTransfer } from './transfers.ts'
+import { transferSubject } from './transfers.ts'
 
 /** An application that was down may have a fault that no data repairs, so it does not get the whole timeout. */
 const MAX_WAIT_IF_DOWN_MS = 60_000
@@ -41,8 +42,7 @@ export async function awaitApplication(
   const waitIfDownMs = isMove ? 0 : Math.min(timeoutMs, MAX_WAIT_IF_DOWN_MS)
   const waitMs = wasDown ? waitIfDownMs : timeoutMs
   if (baseline.replicas > 0 && waitMs > 0) out.note(`waiting for the application of ${volumes} to become available`)
-  const onError = noteIfInterrupted(session, { subject: 'the start of the application', follow: 'flotilla status' })
-  const availability = await pollAvailability(session, transfer, waitMs).catch(onError)
+  const availability = await awaitAvailability(session, transfer, waitMs)
   if (availability?.status === 'True') return true
 
   const outcome = isMove ? 'has moved' : 'was replaced'
@@ -53,16 +53,29 @@ export async function awaitApplication(
   return wasDown
 }
 
-async function pollAvailability(
+/** Resolves with the last report, also at the timeout or if the server does not return: the transfer has succeeded. */
+async function awaitAvailability(
   session: Session,
   finished: VolumeTransfer,
   timeoutMs: number,
 ): Promise<Availability | undefined> {
-  const deadlineMs = performance.now() + timeoutMs
-  for (let transfer = finished; ; transfer = await pollTransfer(session, transfer)) {
-    const availability = findAvailability(transfer)
-    const isDecided = availability?.status === 'True' || availability?.reason === 'StartFailed'
-    const graceMs = availability?.status === 'False' ? 0 : VERDICT_GRACE_MS
-    if (isDecided || performance.now() >= deadlineMs + graceMs) return availability
+  let availability: Availability | undefined
+  try {
+    await follow(session, {
+      ...transferSubject(session, finished),
+      subject: 'the start of the application',
+      check: (transfer, { elapsedMs }) => {
+        availability = findAvailability(transfer)
+        const isDecided = availability?.status === 'True' || availability?.reason === 'StartFailed'
+        const isOverdue = availability?.status === 'False' && elapsedMs >= timeoutMs
+        return isDecided || isOverdue ? transfer : undefined
+      },
+      timeoutMs: timeoutMs + VERDICT_GRACE_MS,
+      onTimeout: (transfer) => transfer,
+      continuation: { follow: 'flotilla status' },
+    })
+  } catch (error) {
+    if (session.signal.aborted || !isTransientError(error)) throw error
   }
+  return availability
 }

@@ -1,5 +1,4 @@
 /** `flotilla volume backup`, and the lookups that the volume commands share. */
-import { setTimeout as delay } from 'node:timers/promises'
 import { isReplicaBackup } from '../../../crds/backup/replica-backups.ts'
 import {
   type BackupSource,
@@ -10,9 +9,8 @@ import {
   sourceKey,
   sourceOf,
   UNIT_BACKUP_NAMESPACE,
-  VolumeBackup,
+  type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import type { StatefulSet } from '../../../crds/kubernetes/index.ts'
 import {
   declaresReplicas,
   formatDeclareCommand,
@@ -22,7 +20,7 @@ import {
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import {
   CLAIMS,
-  collectionPath,
+  type ObjectOfType,
   type ResourceType,
   STATEFUL_SETS,
   UNITS,
@@ -32,10 +30,9 @@ import { judgeBackups } from '../../../lib/domain/backups/health.ts'
 import { describeBackoff } from '../../../lib/domain/backups/pause-backoff.ts'
 import { USER_CONTEXT_PATH, type UserContext } from '../../../lib/domain/server-api/user-context.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
-import { continuationOf, noteIfInterrupted } from '../client/continuation.ts'
-import { listObjects, readObject, readObjectIfExists } from '../client/objects.ts'
+import { continuationOf, follow, readerOf } from '../client/follow.ts'
+import { callRoute, createObject, listObjects, type Route, readObject } from '../client/objects.ts'
 import { parseReference } from '../client/reference.ts'
-import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 
@@ -44,8 +41,7 @@ export interface ListOptions {
   readonly output?: string
 }
 
-/** The interval is a share of the time waited so far, so that polling adds little to a short backup. */
-const POLL = { share: 0.02, minMs: 50, maxMs: 250 }
+const USER_CONTEXT: Route<UserContext> = { method: 'GET', path: USER_CONTEXT_PATH }
 /** How long the controllers may take to import the backups of a new namespace, or to accept a backup. */
 export const CONTROLLER_WAIT_MS = 45_000
 
@@ -61,7 +57,7 @@ export async function resolveSource(session: Session, word: string, namespace?: 
   const reference = word.includes('/') ? parseReference(word, namespace ?? api.namespace) : undefined
   if (reference?.type !== STATEFUL_SETS) return parseSource(word, namespace ?? api.namespace)
   const location = { namespace: reference.namespace, signal }
-  const set = (await readObject(api, STATEFUL_SETS, reference.name, location)) as StatefulSet
+  const set = await readObject(api, STATEFUL_SETS, reference.name, location)
   const [template] = listClaimTemplates(set)
   if (template === undefined) throw new Error(`${word} has no claim templates; name a claim with pvc/NAME`)
   if (!declaresReplicas(set))
@@ -83,24 +79,24 @@ export function parseClaim(word: string, namespace: string, participle: string):
   throw new Error(`"${word}" is not a claim; use pvc/NAME, because only the data of claims can be ${participle}`)
 }
 
-export async function list<T>({ api, signal }: Session, type: ResourceType, namespace?: string): Promise<T[]> {
-  return (await listObjects(api, type, { namespace, signal })).items as T[]
-}
-
 /**
  * Includes the records of deleted namespaces. A tenant may not list them, but misses nothing: a namespace in which
  * they have a role exists, so the controllers keep its records there.
  */
-export async function listRelocated<T>(session: Session, type: ResourceType): Promise<T[]> {
-  const records = await list<T>(session, type, UNIT_BACKUP_NAMESPACE).catch(ignoreApiError(403))
-  return records ?? []
+export async function listRelocated<R extends ResourceType>(
+  { api, signal }: Session,
+  type: R,
+): Promise<readonly ObjectOfType<R>[]> {
+  const records = await listObjects(api, type, { namespace: UNIT_BACKUP_NAMESPACE, signal }).catch(ignoreApiError(403))
+  return records?.items ?? []
 }
 
 /** Also finds the backups of a deleted namespace, if the caller may read them. */
-export async function listBackups(session: Session, namespace: string | undefined): Promise<VolumeBackup[]> {
-  const own = await list<VolumeBackup>(session, VOLUME_BACKUPS, namespace)
+export async function listBackups(session: Session, namespace: string | undefined): Promise<readonly VolumeBackup[]> {
+  const { api, signal } = session
+  const { items: own } = await listObjects(api, VOLUME_BACKUPS, { namespace, signal })
   if (namespace === undefined || own.length > 0) return own
-  const mirrored = await listRelocated<VolumeBackup>(session, VOLUME_BACKUPS)
+  const mirrored = await listRelocated(session, VOLUME_BACKUPS)
   return mirrored.filter((backup) => sourceOf(backup).namespace === namespace)
 }
 
@@ -110,16 +106,8 @@ export async function backUp(session: Session, word: string, options: ListOption
   const { namespace, kind, name } = source
   await readObject(api, kind === 'Unit' ? UNITS : CLAIMS, name, { namespace, signal })
   await requireRepository(session, sourceKey(source))
-  const metadata = { generateName: backupNamePrefix(source) }
-  const body = {
-    apiVersion: VolumeBackup.apiVersion,
-    kind: VolumeBackup.kind,
-    metadata,
-    spec: { source: { kind, name } },
-  }
-  const { value } = await api.request('POST', collectionPath(VOLUME_BACKUPS, namespace), { body, signal })
-  const created = value as VolumeBackup
-  const backup = await follow(session, created).catch(noteIfInterrupted(session, continuationOf('the backup', created)))
+  const draft = { metadata: { generateName: backupNamePrefix(source) }, spec: { source: { kind, name } } }
+  const backup = await followBackup(session, await createObject(api, VOLUME_BACKUPS, draft, { namespace, signal }))
   const { phase, snapshotID, snapshotTime, totalBytes, pauseSeconds } = backup.status ?? {}
   // The server chooses among replicas.
   const saved = sourceOf(backup)
@@ -136,8 +124,7 @@ export async function backUp(session: Session, word: string, options: ListOption
 }
 
 async function warnIfEmpty(session: Session, source: BackupSource): Promise<void> {
-  // The backup has succeeded, even if this request fails.
-  const backups = await list<VolumeBackup>(session, VOLUME_BACKUPS, source.namespace).catch(() => [])
+  const backups = await listForAdvice(session, source)
   const { problems } = judgeBackups(source, { backups, now: new Date() })
   const problem = problems.find(({ reason }) => reason === 'BackupEmpty')
   if (problem === undefined) return
@@ -149,36 +136,39 @@ async function describeFailure(session: Session, backup: VolumeBackup): Promise<
   const source = sourceOf(backup)
   const failure = `the backup of ${sourceKey(source)} failed: ${backup.status?.message}`
   if (backup.status?.exceededPauseSeconds === undefined) return failure
-  // A failed request must not hide the cause.
-  const backups = await list<VolumeBackup>(session, VOLUME_BACKUPS, source.namespace).catch(() => [])
+  const backups = await listForAdvice(session, source)
   const backoff = describeBackoff(backupsOf(backups, source), new Date())
   return backoff ? `${failure}; ${backoff}` : failure
 }
 
+/** The backups of the source's namespace. Empty if the request fails, which must not hide the backup's outcome. */
+async function listForAdvice({ api, signal }: Session, { namespace }: BackupSource): Promise<readonly VolumeBackup[]> {
+  const backups = await listObjects(api, VOLUME_BACKUPS, { namespace, signal }).catch(() => undefined)
+  return backups?.items ?? []
+}
+
 /** Avoids the record of a backup that can only fail. On a server without this route, the controller gives the reason. */
 async function requireRepository({ api, signal }: Session, volume: string): Promise<void> {
-  const response = await api.request('GET', USER_CONTEXT_PATH, { signal }).catch(ignoreApiError(403, 404))
-  const refusal = (response?.value as UserContext | undefined)?.backupRefusal
+  const context = await callRoute(api, USER_CONTEXT, { signal }).catch(ignoreApiError(403, 404))
+  const refusal = context?.backupRefusal
   if (refusal !== undefined) throw new Error(printable(`cannot back up ${volume}: ${refusal}`))
 }
 
 /** Prints the progress, and resolves with the finished backup. */
-async function follow({ api, out, signal }: Session, created: VolumeBackup): Promise<VolumeBackup> {
-  const { name, namespace } = created.metadata
-  const read = () => readObjectIfExists(api, VOLUME_BACKUPS, name, { namespace, signal })
-  const startMs = performance.now()
-  let backup = created
-  let shown = ''
-  while (!isFinished(backup)) {
-    const { message = '', phase } = backup.status ?? {}
-    const waitedMs = performance.now() - startMs
-    if (!phase && waitedMs > CONTROLLER_WAIT_MS) throw new Error('the backup has not started; check "flotilla status"')
-    if (message !== shown) out.note(printable(`${sourceKey(sourceOf(backup))}: ${message}`))
-    shown = message
-    await delay(Math.min(Math.max(waitedMs * POLL.share, POLL.minMs), POLL.maxMs), undefined, { signal })
-    const latest = await retryTransient(signal, read)
-    if (latest === undefined) throw new Error('the backup was canceled')
-    backup = latest as VolumeBackup
-  }
-  return backup
+async function followBackup(session: Session, created: VolumeBackup): Promise<VolumeBackup> {
+  return await follow(session, {
+    subject: 'the backup',
+    initial: created,
+    read: readerOf(session, VOLUME_BACKUPS, created),
+    check: (backup, { elapsedMs }) => {
+      if (!backup.status?.phase && elapsedMs > CONTROLLER_WAIT_MS)
+        throw new Error('the backup has not started; check "flotilla status"')
+      return isFinished(backup) ? backup : undefined
+    },
+    describe: (backup) => backup.status?.message && `${sourceKey(sourceOf(backup))}: ${backup.status.message}`,
+    onDeleted: () => {
+      throw new Error('the backup was canceled')
+    },
+    continuation: continuationOf(created),
+  })
 }

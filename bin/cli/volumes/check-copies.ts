@@ -3,8 +3,9 @@ import { randomUUID } from 'node:crypto'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { DATA_COPIES, objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import { DATA_COPIES, TRANSFERS } from '../../../lib/client/resources.ts'
 import { type Copy, isAvailable, isAwaitingCheck, ownerKey } from '../../../lib/domain/data-copies/copies.ts'
+import { patchObject } from '../client/objects.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { listRecords, pollCopies } from './copies.ts'
@@ -20,7 +21,7 @@ export interface CheckedCopies {
   readonly unconfirmed: ReadonlySet<string>
 }
 
-const AT_ONCE = 4
+const MAX_CONCURRENT_REQUESTS = 4
 const CHECK_TIMEOUT_MS = 30_000
 
 /** A report can be a minute old, so this requests a new one for each current copy, and waits for the results. */
@@ -32,7 +33,7 @@ export async function checkCopies(
   const toCheck = (await listRecords(session, namespace)).filter(canBeChecked)
   if (!dryRun) await requireCheckPermissions(session, toCheck)
   try {
-    await forEachConcurrently(toCheck, AT_ONCE, (copy) => requestCheck(session, copy))
+    await forEachConcurrently(toCheck, MAX_CONCURRENT_REQUESTS, (copy) => requestCheck(session, copy))
   } catch (error) {
     if (!dryRun || !isApiError(error, 403)) throw error
     session.out.note('warning: you may not request new reports, so this dry run can miss a loss in the last minute')
@@ -57,9 +58,11 @@ function canBeChecked(copy: Copy): boolean {
 
 async function requestCheck({ api, signal }: Session, copy: Copy): Promise<void> {
   if (isAwaitingCheck(copy)) return
-  const path = `${objectPath(DATA_COPIES, copy.metadata.name, copy.metadata.namespace)}/status`
-  const patch = { body: { status: { checkID: randomUUID() } }, contentType: 'application/merge-patch+json', signal }
-  await api.request('PATCH', path, patch).catch(ignoreApiError(404))
+  const { name, namespace } = copy.metadata
+  const body = { status: { checkID: randomUUID() } }
+  await patchObject(api, DATA_COPIES, name, { namespace, subresource: 'status', body, signal }).catch(
+    ignoreApiError(404),
+  )
 }
 
 /** Whether the machine or the controller has yet to update the record. */

@@ -1,19 +1,16 @@
 /** `flotilla volume check`: creates a RestoreTest and follows its status. The test continues after Ctrl-C. */
 
-import { setTimeout as delay } from 'node:timers/promises'
-import { RestoreTest, type RestoreTestSettings } from '../../../crds/backup/restore-test.ts'
+import type { RestoreTest, RestoreTestSettings } from '../../../crds/backup/restore-test.ts'
 import { backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { durationOr } from '../../../crds/kind/duration.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import { collectionPath, RESTORE_TESTS } from '../../../lib/client/resources.ts'
+import { RESTORE_TESTS } from '../../../lib/client/resources.ts'
 import { isTestFinished, requestedSource, testedSources } from '../../../lib/domain/backups/restore-test-history.ts'
-import { continuationOf, noteIfInterrupted } from '../client/continuation.ts'
 import { readMachineInfo } from '../client/fleet-info.ts'
-import { readObject } from '../client/objects.ts'
-import { retryTransient } from '../client/retry.ts'
+import { continuationOf, follow, readerOf } from '../client/follow.ts'
+import { createObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { resolveSource } from './backups.ts'
+import { CONTROLLER_WAIT_MS, resolveSource } from './backups.ts'
 
 interface CheckOptions {
   readonly namespace?: string
@@ -24,9 +21,6 @@ interface CheckOptions {
   readonly output?: string
 }
 
-const POLL_MS = 250
-const CONTROLLER_WAIT_MS = 45_000
-
 /** Resolves with the exit code, which is the command's if that has failed. */
 export async function checkVolume(
   session: Session,
@@ -36,16 +30,13 @@ export async function checkVolume(
 ): Promise<number> {
   const { api, out, signal } = session
   const source = await resolveSource(session, word, options.namespace)
-  const body = {
-    apiVersion: RestoreTest.apiVersion,
-    kind: RestoreTest.kind,
+  const draft = {
     metadata: { generateName: backupNamePrefix(source) },
     spec: { source: { kind: source.kind, name: source.name }, ...parseSettings(command, options) },
   }
   if (options.machine) await requireMachine(session, options.machine)
-  const created = await api.request('POST', collectionPath(RESTORE_TESTS, source.namespace), { body, signal })
-  const started = created.value as RestoreTest
-  const test = await follow(session, started).catch(noteIfInterrupted(session, continuationOf('the test', started)))
+  const created = await createObject(api, RESTORE_TESTS, draft, { namespace: source.namespace, signal })
+  const test = await followTest(session, created)
 
   const { phase, message, exitCode, output, snapshotTime } = test.status ?? {}
   if (options.output) await out.line(JSON.stringify(test))
@@ -77,25 +68,21 @@ function parseSettings(
   return { command: usesPolicy ? undefined : command, container, timeoutSeconds, machineName: machine }
 }
 
-async function follow({ api, out, signal }: Session, created: RestoreTest): Promise<RestoreTest> {
-  const { name, namespace = '' } = created.metadata
-  const deadlineMs = performance.now() + CONTROLLER_WAIT_MS
-  let test = created
-  let shown = ''
-  try {
-    while (!isTestFinished(test)) {
-      const { phase, message = '' } = test.status ?? {}
-      if (!phase && performance.now() > deadlineMs)
+/** Prints the progress, and resolves with the finished test. */
+async function followTest(session: Session, created: RestoreTest): Promise<RestoreTest> {
+  return await follow(session, {
+    subject: 'the test',
+    initial: created,
+    read: readerOf(session, RESTORE_TESTS, created),
+    check: (test, { elapsedMs }) => {
+      if (!test.status?.phase && elapsedMs > CONTROLLER_WAIT_MS)
         throw new Error('the restore test has not started; check "flotilla status"')
-      if (message !== shown) out.note(printable(`${sourceKey(requestedSource(test))}: ${message}`))
-      shown = message
-      await delay(POLL_MS, undefined, { signal })
-      test = (await retryTransient(signal, () =>
-        readObject(api, RESTORE_TESTS, name, { namespace, signal }),
-      )) as RestoreTest
-    }
-    return test
-  } catch (error) {
-    throw isApiError(error, 404) ? new Error('the restore test was canceled') : error
-  }
+      return isTestFinished(test) ? test : undefined
+    },
+    describe: (test) => test.status?.message && `${sourceKey(requestedSource(test))}: ${test.status.message}`,
+    onDeleted: () => {
+      throw new Error('the restore test was canceled')
+    },
+    continuation: continuationOf(created),
+  })
 }

@@ -1,31 +1,34 @@
 /** Reads and changes DataCopies for the volume commands. */
 
 import { type BackupSource, sourceKey, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
-import { DATA_COPIES, objectPath } from '../../../lib/client/resources.ts'
+import { DATA_COPIES } from '../../../lib/client/resources.ts'
 import { type Copy, copiesOf } from '../../../lib/domain/data-copies/copies.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { hasFeature, requireFeature } from '../client/fleet-info.ts'
+import { follow } from '../client/follow.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
-import { retryTransient } from '../client/retry.ts'
+import { listObjects, patchObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { list, listRelocated } from './backups.ts'
+import { listRelocated } from './backups.ts'
 
 /** How long the controller may take to update the records after a change. */
-export const RECORD_WAIT_MS = 15_000
-const POLL_MS = 250
+const RECORD_WAIT_MS = 15_000
 
 /** Undefined if the server has no such records. */
-export async function listCopies(session: Session, namespace: string | undefined): Promise<Copy[] | undefined> {
+export async function listCopies(
+  session: Session,
+  namespace: string | undefined,
+): Promise<readonly Copy[] | undefined> {
   return (await hasFeature(session, 'DataCopies')) ? await listRecords(session, namespace) : undefined
 }
 
 /** Includes those of a deleted namespace. Rejects if the server has no such records. */
-export async function listRecords(session: Session, namespace: string | undefined): Promise<Copy[]> {
+export async function listRecords(session: Session, namespace: string | undefined): Promise<readonly Copy[]> {
+  const { api, signal } = session
   await requireFeature(session, 'DataCopies')
-  const own = await list<Copy>(session, DATA_COPIES, namespace)
+  const { items: own } = await listObjects(api, DATA_COPIES, { namespace, signal })
   if (namespace === undefined) return own
   const isSystem = namespace === UNIT_BACKUP_NAMESPACE
-  const relocated = isSystem ? [] : await listRelocated<Copy>(session, DATA_COPIES)
+  const relocated = isSystem ? [] : await listRelocated(session, DATA_COPIES)
   return [...own, ...relocated].filter(({ spec }) => spec.owner.namespace === namespace)
 }
 
@@ -53,9 +56,8 @@ export function getNamedCopy(copies: readonly Copy[], owner: BackupSource, name:
 }
 
 export async function patchCopy({ api, signal }: Session, copy: Copy, spec: Partial<Copy['spec']>): Promise<void> {
-  const path = objectPath(DATA_COPIES, copy.metadata.name, copy.metadata.namespace)
-  const contentType = 'application/merge-patch+json'
-  await api.request('PATCH', path, { body: { spec }, contentType, signal })
+  const { name, namespace } = copy.metadata
+  await patchObject(api, DATA_COPIES, name, { namespace, body: { spec }, signal })
 }
 
 /** Resolves with the namespace's records once `isDone` accepts them, or as they are at the timeout. */
@@ -64,13 +66,12 @@ export async function pollCopies(
   namespace: string | undefined,
   isDone: (copies: readonly Copy[]) => boolean,
   timeoutMs = RECORD_WAIT_MS,
-): Promise<Copy[]> {
-  const { signal } = session
-  const untilMs = performance.now() + timeoutMs
-  for (;;) {
-    const copies = await retryTransient(signal, () => listRecords(session, namespace), { untilMs })
-    if (isDone(copies) || performance.now() >= untilMs) return copies
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
-  }
+): Promise<readonly Copy[]> {
+  return await follow(session, {
+    subject: 'the records of the copies',
+    read: () => listRecords(session, namespace),
+    check: (copies) => (isDone(copies) ? copies : undefined),
+    timeoutMs,
+    onTimeout: (copies) => copies,
+  })
 }

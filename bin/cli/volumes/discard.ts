@@ -12,11 +12,11 @@ import {
   ownerKey,
 } from '../../../lib/domain/data-copies/copies.ts'
 import { mayDelete } from '../../../lib/domain/data-copies/deletion.ts'
-import { noteIfInterrupted } from '../client/continuation.ts'
+import { follow } from '../client/follow.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { parseSource } from './backups.ts'
-import { getNamedCopy, patchCopy, pollCopies, readCopies, requireCopies } from './copies.ts'
+import { getNamedCopy, listRecords, patchCopy, readCopies, requireCopies } from './copies.ts'
 import { discardByTransfer } from './without-records.ts'
 
 interface Options {
@@ -85,9 +85,14 @@ async function awaitDeletion(session: Session, copy: Copy, request: Request, tim
     const latest = findLatest(copy, copies)
     return latest === undefined || isWithdrawn(latest) || isAwaitingMachine(latest)
   }
-  const subject = `the deletion of the copy ${copy.metadata.name}`
-  const onError = noteIfInterrupted(session, { subject, follow: `flotilla volume list ${ownerKey(copy)}` })
-  const copies = await pollCopies(session, copy.spec.owner.namespace, isDone, timeoutMs).catch(onError)
+  const copies = await follow(session, {
+    subject: `the deletion of the copy ${copy.metadata.name}`,
+    read: () => listRecords(session, copy.spec.owner.namespace),
+    check: (records) => (isDone(records) ? records : undefined),
+    timeoutMs,
+    onTimeout: (records) => records,
+    continuation: { follow: `flotilla volume list ${ownerKey(copy)}` },
+  })
   const latest = findLatest(copy, copies)
   const unconfirmedPaths = copy.status?.report?.unconfirmedPaths
   if (unconfirmedPaths && (latest === undefined || isAwaitingMachine(latest))) {

@@ -17,12 +17,13 @@ import { childController } from '../../../lib/async/abort.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { attach } from '../../../lib/client/exec.ts'
-import { CLAIMS, collectionPath, objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import { CLAIMS, objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import { countRelayedBytes } from '../../../lib/http/relayed-buffers.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { requireSupportedServer } from '../client/fleet-info.ts'
-import { readObjectIfExists } from '../client/objects.ts'
+import { follow } from '../client/follow.ts'
+import { createObject, deleteObject, readObjectIfExists } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -31,7 +32,13 @@ import { parseClaim } from './backups.ts'
 import { ensureNamespace } from './namespace.ts'
 import { transferPermissions } from './permissions.ts'
 import { finishReplacement } from './replaced-data.ts'
-import { createTransfer, createTransferPrinter, follow, pollUntil, type TransferPrinter } from './transfers.ts'
+import {
+  createTransfer,
+  createTransferPrinter,
+  followTransfer,
+  type TransferPrinter,
+  transferSubject,
+} from './transfers.ts'
 
 export interface ImportOptions {
   readonly namespace?: string
@@ -66,7 +73,7 @@ export async function importVolume(outer: Session, word: string, options: Import
       if (isApiError(error) || (outer.signal.aborted && !outer.out.isBroken)) throw error
       session.out.note(printable(`error: ${sourceKey(claim)} was not imported: ${errorMessage(error)}`))
     })
-    const finished = uploaded && (await follow(session, uploaded, printProgress))
+    const finished = uploaded && (await followTransfer(session, uploaded, printProgress))
     if (finished?.status?.phase === 'Failed') await dismissUnlessClaimExists(session, finished)
     if (finished?.status?.phase !== 'Succeeded') return 1
     return await finishReplacement(session, [finished], timeoutMs)
@@ -113,10 +120,9 @@ async function checkClaim(session: Session, claim: BackupSource, { storage }: Im
     if (storage !== undefined) out.note(`warning: ${sourceKey(claim)} exists, so --size has no effect`)
     return
   }
-  const spec = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: storage ?? '1Gi' } } }
-  const body = { apiVersion: 'v1', kind: CLAIMS.kind, metadata: { name }, spec }
-  const dryRun = { body, query: { dryRun: 'All' }, signal }
-  await api.request('POST', collectionPath(CLAIMS, namespace), dryRun).catch(ignoreApiError(404, 409))
+  const spec = { accessModes: ['ReadWriteOnce' as const], resources: { requests: { storage: storage ?? '1Gi' } } }
+  const dryRun = { namespace, isDryRun: true, signal }
+  await createObject(api, CLAIMS, { metadata: { name }, spec }, dryRun).catch(ignoreApiError(404, 409))
 }
 
 /**
@@ -129,13 +135,13 @@ async function upload(
   source: ArchiveSource,
   printProgress: TransferPrinter,
 ): Promise<VolumeTransfer> {
-  const ready = await pollUntil(session, created, printProgress, isReadyForUpload)
+  const ready = await followUpload(session, created, printProgress, isReadyForUpload)
   if (isFinished(ready)) return ready
 
   const stop = childController(session.signal)
   const sending = send({ ...session, signal: stop.signal }, ready, source)
   let latest = ready
-  const watching = pollUntil({ ...session, signal: stop.signal }, ready, (transfer) => {
+  const watching = followUpload({ ...session, signal: stop.signal }, ready, (transfer) => {
     latest = transfer
     return printProgress(transfer)
   })
@@ -144,6 +150,26 @@ async function upload(
   } finally {
     stop.abort()
   }
+}
+
+/**
+ * Prints the progress until the transfer has finished or `isReached` is true, and resolves with that version. It names
+ * no continuation, because Ctrl-C cancels an import whose upload is incomplete.
+ */
+async function followUpload(
+  session: Session,
+  started: VolumeTransfer,
+  printProgress: TransferPrinter,
+  isReached: (transfer: VolumeTransfer) => boolean = () => false,
+): Promise<VolumeTransfer> {
+  return await follow(session, {
+    ...transferSubject(session, started),
+    check: async (transfer) => {
+      if (isFinished(transfer) || isReached(transfer)) return transfer
+      await printProgress(transfer)
+      return undefined
+    },
+  })
 }
 
 function isReadyForUpload({ status }: VolumeTransfer): boolean {
@@ -190,6 +216,8 @@ async function dismissUnlessClaimExists(session: Session, transfer: VolumeTransf
 
 /** If the server is unreachable, the agent fails the transfer, because its upload is missing. */
 async function cancel({ api }: Session, { metadata }: VolumeTransfer): Promise<void> {
-  const path = objectPath(TRANSFERS, metadata.name, metadata.namespace)
-  await withDeadline(undefined, CANCEL_TIMEOUT_MS, (signal) => api.request('DELETE', path, { signal })).catch(() => {})
+  const { name, namespace } = metadata
+  await withDeadline(undefined, CANCEL_TIMEOUT_MS, (signal) =>
+    deleteObject(api, TRANSFERS, name, { namespace, signal }),
+  ).catch(() => {})
 }

@@ -1,6 +1,5 @@
 /** `flotilla volume list`. */
 
-import type { BackupRepository } from '../../../crds/backup/backup-repository.ts'
 import {
   type BackupSource,
   backupsOf,
@@ -10,13 +9,13 @@ import {
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
 import { age } from '../../../crds/kind/age.ts'
-import type { PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import {
   BACKUP_POLICIES,
   BACKUP_REPOSITORIES,
   CLAIMS,
   DATA_COPIES,
+  type ObjectOfType,
   RESTORE_TESTS,
   type ResourceType,
   UNITS,
@@ -27,9 +26,10 @@ import { describeEmptiness, findSuddenlyEmpty } from '../../../lib/domain/backup
 import { offerNewerCopy } from '../../../lib/domain/backups/restore-risks.ts'
 import { copiesOf, findCopyProblems, newestFirst, ownerKey } from '../../../lib/domain/data-copies/copies.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
+import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
-import { type ListOptions, list, listBackups, resolveSource } from './backups.ts'
+import { type ListOptions, listBackups, resolveSource } from './backups.ts'
 import { listCopies, readCopies } from './copies.ts'
 import { summarizeVolumes, type VolumeFacts } from './volume-summaries.ts'
 
@@ -132,18 +132,22 @@ function summarizeBackup(backup: Readonly<VolumeBackup>, lastWithData?: Readonly
 }
 
 async function loadFacts(session: Session, wanted: string | undefined): Promise<VolumeFacts> {
+  const { api, signal } = session
   // A tenant sees the claims of their own namespace, and neither volumes nor Units.
-  const everywhere = wanted ? undefined : await list<PersistentVolumeClaim>(session, CLAIMS).catch(ignoreApiError(403))
-  const namespace = everywhere ? undefined : (wanted ?? session.api.namespace)
+  const everywhere = wanted ? undefined : await listObjects(api, CLAIMS, { signal }).catch(ignoreApiError(403))
+  const namespace = everywhere ? undefined : (wanted ?? api.namespace)
   const includesUnits = namespace === undefined || namespace === UNIT_BACKUP_NAMESPACE
   if (!everywhere && !wanted)
     session.out.note(`showing only the namespace ${namespace}, because you may not list all claims`)
   const forbidden: ResourceType[] = []
-  const read = <T>(type: ResourceType, scope?: string): Promise<T[]> =>
-    unlessForbidden(list<T>(session, type, scope), type, forbidden)
-  const [repository] = await read<BackupRepository>(BACKUP_REPOSITORIES)
+  const read = <R extends ResourceType>(type: R, scope?: string): Promise<readonly ObjectOfType<R>[]> => {
+    const listing = listObjects(api, type, { namespace: scope, signal }).then(({ items }) => items)
+    return unlessForbidden(listing, type, forbidden)
+  }
+  const [repository] = await read(BACKUP_REPOSITORIES)
+  const { items: claims } = everywhere ?? (await listObjects(api, CLAIMS, { namespace, signal }))
   const facts: VolumeFacts = {
-    claims: everywhere ?? (await list(session, CLAIMS, namespace)),
+    claims,
     volumes: await read(VOLUMES),
     units: includesUnits ? await read(UNITS) : [],
     copies: await unlessForbidden(listCopies(session, namespace), DATA_COPIES, forbidden),
@@ -159,10 +163,10 @@ async function loadFacts(session: Session, wanted: string | undefined): Promise<
 
 /** Adds `type` to `forbidden` if the user may not list it. */
 async function unlessForbidden<T>(
-  listing: Promise<T[] | undefined>,
+  listing: Promise<readonly T[] | undefined>,
   type: ResourceType,
   forbidden: ResourceType[],
-): Promise<T[]> {
+): Promise<readonly T[]> {
   try {
     return (await listing) ?? []
   } catch (error) {

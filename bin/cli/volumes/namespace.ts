@@ -1,10 +1,11 @@
 /** Provides the namespace that receives a volume's data. A deleted one returns as with `flotilla undo`. */
 
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { type History, REVISIONS, UNDO, type UndoRequest, type UndoResult } from '../../../lib/client/history.ts'
-import { collectionPath, NAMESPACES, objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
-import { readObject } from '../client/objects.ts'
+import type { UndoRequest } from '../../../lib/client/history.ts'
+import { NAMESPACES, TRANSFERS } from '../../../lib/client/resources.ts'
+import { callRoute, createObject, readObject } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
+import { historyRoute, undoRoute } from '../client/routes.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 
@@ -25,10 +26,8 @@ export async function ensureNamespace(session: Session, name: string): Promise<n
   const createTransfers = { verb: 'create', group: TRANSFERS.group, resource: TRANSFERS.plural, namespace: name }
   await requirePermissions({ api, signal }, [createTransfers])
   const notes = await undoDeletion(session, name)
-  if (notes === undefined) {
-    const body = { apiVersion: 'v1', kind: 'Namespace', metadata: { name } }
-    await api.request('POST', collectionPath(NAMESPACES), { body, signal }).catch(ignoreApiError(409))
-  }
+  if (notes === undefined)
+    await createObject(api, NAMESPACES, { metadata: { name } }, { signal }).catch(ignoreApiError(409))
   await out.line(`namespace/${name} created`)
   for (const note of notes ?? []) out.note(printable(note))
   return 0
@@ -36,15 +35,12 @@ export async function ensureNamespace(session: Session, name: string): Promise<n
 
 /** Resolves with the notes for the user, or with undefined if the caller cannot bring the namespace back. */
 async function undoDeletion({ api, out, signal }: Session, name: string): Promise<string[] | undefined> {
-  const path = objectPath(NAMESPACES, name)
   try {
-    const response = await api.request('GET', `${path}/${REVISIONS}`, { query: { limit: '1' }, signal })
-    const { state, revisions } = response.value as History
+    const { state, revisions } = await callRoute(api, historyRoute(NAMESPACES, name), { query: { limit: '1' }, signal })
     if (state !== 'Deleted') return undefined
     // With `from`, the undo cannot change a namespace that another client creates meanwhile.
     const body: UndoRequest = { from: revisions[0]?.revision }
-    const { value } = await api.request('POST', `${path}/${UNDO}`, { body, signal })
-    const { to, notes } = value as UndoResult
+    const { to, notes } = await callRoute(api, undoRoute(NAMESPACES, name), { body, signal })
     return [`the deleted namespace was recreated from revision ${to} of its history`, ...notes]
   } catch (error) {
     if (isApiError(error, 404, 409)) return undefined

@@ -69,7 +69,10 @@ async function printRevertHint(session: Session, transfers: readonly VolumeTrans
 }
 
 /** Waits until the records show the transfers, so that the user's next command acts on the right copies. */
-async function awaitRecords(session: Session, transfers: readonly VolumeTransfer[]): Promise<Copy[] | undefined> {
+async function awaitRecords(
+  session: Session,
+  transfers: readonly VolumeTransfer[],
+): Promise<readonly Copy[] | undefined> {
   const areRecorded = (copies: readonly Copy[]): boolean => transfers.every((transfer) => isRecorded(transfer, copies))
   try {
     if (!(await hasFeature(session, 'DataCopies'))) return undefined

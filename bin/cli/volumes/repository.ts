@@ -2,10 +2,10 @@
 // biome-ignore lint/style/noRestrictedImports: the user's restic command is interactive
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { BackupPolicy, DEFAULT_POLICY } from '../../../crds/backup/backup-policy.ts'
+import { DEFAULT_POLICY } from '../../../crds/backup/backup-policy.ts'
 import { REPOSITORY_NAME, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { BACKUP_POLICIES, BACKUP_REPOSITORIES, collectionPath, SECRETS } from '../../../lib/client/resources.ts'
+import { BACKUP_POLICIES, BACKUP_REPOSITORIES, SECRETS } from '../../../lib/client/resources.ts'
 import {
   KEY_PATH,
   type KeyResponse,
@@ -19,7 +19,15 @@ import {
 } from '../../../lib/domain/restic/repository.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { explainOldServer } from '../client/fleet-info.ts'
-import { listObjects, patchWithRetry, readObject, readObjectIfExists } from '../client/objects.ts'
+import {
+  callRoute,
+  createObject,
+  listObjects,
+  patchWithRetry,
+  type Route,
+  readObject,
+  readObjectIfExists,
+} from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
@@ -30,6 +38,11 @@ interface EnableFlags extends RepositoryFlags {
   readonly defaultPolicy: boolean
 }
 
+/** The body is a location with credentials. With `resume: false`, the repository's suspension is unchanged. */
+const SET_REPOSITORY: Route<KeyResponse, object> = { method: 'POST', path: REPOSITORY_PATH }
+const READ_KEY: Route<KeyResponse> = { method: 'GET', path: KEY_PATH }
+const START_ROTATION: Route<KeyResponse, object> = { method: 'POST', path: NEXT_KEY_PATH }
+const FINISH_ROTATION: Route<KeyResponse, object> = { method: 'POST', path: KEY_PATH }
 const REQUEST_TIMEOUT_MS = 600_000
 /** Repository annotation: the default policy was created or declined, so its absence is deliberate. */
 const DEFAULT_POLICY_OFFERED = 'flotilla.dev/default-policy-offered'
@@ -44,13 +57,13 @@ export async function enableBackups(session: Session, flags: EnableFlags): Promi
   if (credentials.AWS_SESSION_TOKEN)
     out.note('warning: AWS_SESSION_TOKEN is not renewed; run this command with a new one before it expires')
   if (!flags.resume) {
-    await requestKey(session, 'POST', REPOSITORY_PATH, { ...location, resume: false })
+    await requestKey(session, SET_REPOSITORY, { ...location, resume: false })
     await out.line(`The fleet uses ${url} now. If it was suspended or read-only, it still is.`)
     return
   }
   await requirePermissions(session, listSetupPermissions(flags))
   out.note(`checking ${url} and uploading a backup of the server`)
-  const response = await requestKey(session, 'POST', REPOSITORY_PATH, location)
+  const response = await requestKey(session, SET_REPOSITORY, location)
   await out.line(`Backups go to ${url}, which has a backup of the server now.`)
   if (flags.defaultPolicy) await ensureDefaultPolicy(session)
   const patch = { metadata: { annotations: { [DEFAULT_POLICY_OFFERED]: 'true' } } }
@@ -82,9 +95,8 @@ async function ensureDefaultPolicy({ api, out, signal }: Session): Promise<void>
     )
     return
   }
-  const { apiVersion, kind } = BackupPolicy
-  const policy = { apiVersion, kind, metadata: { name: DEFAULT_POLICY }, spec: { claims: {}, units: {} } }
-  await api.request('POST', collectionPath(BACKUP_POLICIES), { body: policy, signal }).catch(ignoreApiError(409))
+  const policy = { metadata: { name: DEFAULT_POLICY }, spec: { claims: {}, units: {} } }
+  await createObject(api, BACKUP_POLICIES, policy, { signal }).catch(ignoreApiError(409))
   const covered = policies.length > 0 ? 'all claims and Units without another policy' : 'all claims and Units'
   await out.line(`Created backuppolicy/default: ${covered} are scheduled for a backup now and every 6 hours.`)
 }
@@ -95,7 +107,7 @@ export async function disableBackups(session: Session): Promise<void> {
 }
 
 export async function showKey(session: Session, { output }: OutputOptions): Promise<void> {
-  const response = await requestKey(session, 'GET', KEY_PATH)
+  const response = await requestKey(session, READ_KEY)
   if (output === 'json') await session.out.json({ isBase64: false, ...response })
   else await printKey(session, response)
 }
@@ -104,10 +116,10 @@ export async function showKey(session: Session, { output }: OutputOptions): Prom
 export async function rotateKey(session: Session): Promise<void> {
   const { api, out, signal } = session
   const repository = await readObjectIfExists(api, BACKUP_REPOSITORIES, REPOSITORY_NAME, { signal })
-  const next = await requestKey(session, 'POST', NEXT_KEY_PATH, {})
+  const next = await requestKey(session, START_ROTATION, {})
   out.note('Keep this new key outside the fleet:')
   await printKey(session, next)
-  const completed = await requestKey(session, 'POST', KEY_PATH, {}).catch((cause: unknown) => {
+  const completed = await requestKey(session, FINISH_ROTATION, {}).catch((cause: unknown) => {
     throw new Error(`${errorMessage(cause)}\nThe rotation is unfinished. Keep both keys, and run this command again.`, {
       cause,
     })
@@ -148,16 +160,13 @@ async function readStoredRepository({ api, signal }: Session): Promise<Repositor
   return parseRepository(object, await readObjectIfExists(api, SECRETS, name, { namespace, signal }))
 }
 
-async function requestKey(
+async function requestKey<Body>(
   { api, signal }: Session,
-  method: 'GET' | 'POST',
-  path: string,
-  body?: object,
+  route: Route<KeyResponse, Body>,
+  body?: Body,
 ): Promise<KeyResponse> {
-  const { value } = await api
-    .request(method, path, { body, timeoutMs: REQUEST_TIMEOUT_MS, signal })
-    .catch(explainOldServer({ api, signal }))
-  return value as KeyResponse
+  const options = { ...(body && { body }), timeoutMs: REQUEST_TIMEOUT_MS, signal }
+  return await callRoute(api, route, options).catch(explainOldServer({ api, signal }))
 }
 
 async function printKey({ out }: Session, { key, isBase64, warning }: KeyResponse): Promise<void> {

@@ -1,10 +1,9 @@
 /** `flotilla volume restore --all`. Repeating it restores only what is still lost. */
 
-import { type BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
+import { REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { isReplicaBackup, listRestorableSources } from '../../../crds/backup/replica-backups.ts'
 import { type BackupSource, sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import type { Machine } from '../../../crds/machine/machine.ts'
 import { transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import {
@@ -18,12 +17,11 @@ import {
 import { type Copy, type CopyProblem, findCopyProblems, ownerKey } from '../../../lib/domain/data-copies/copies.ts'
 import { describeProblem } from '../../../lib/domain/data-copies/messages.ts'
 import { NOT_ENABLED } from '../../../lib/domain/restic/repository.ts'
-import { readObjectIfExists } from '../client/objects.ts'
+import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { awaitApplication } from './application.ts'
-import { list } from './backups.ts'
 import { checkCopies } from './check-copies.ts'
 import { BackupNotFoundError, findSet } from './choose-backup.ts'
 import { pollCopies } from './copies.ts'
@@ -109,7 +107,7 @@ async function checkCatalog({ api, out, signal }: Session): Promise<void> {
     explainForbidden,
   )
   if (repository === undefined) throw new Error(NOT_ENABLED)
-  const error = (repository as BackupRepository).status?.retention?.error
+  const error = repository.status?.retention?.error
   if (error) out.note(printable(`warning: the list of backups may be out of date: ${error}`))
 }
 
@@ -121,15 +119,16 @@ function explainForbidden(error: unknown): never {
 }
 
 async function loadInventory(session: Session, options: RestoreOptions): Promise<Inventory> {
+  const { api, signal } = session
   const { namespace } = options
   const includesUnits = namespace === undefined || namespace === UNIT_BACKUP_NAMESPACE
-  const machines = await list<Machine>(session, MACHINES)
+  const { items: machines } = await listObjects(api, MACHINES, { signal })
   return {
     ...(await checkCopies(session, options, machines)),
-    backups: await list(session, VOLUME_BACKUPS, namespace),
-    claims: await list(session, CLAIMS, namespace),
-    statefulSets: await list(session, STATEFUL_SETS, namespace),
-    units: includesUnits ? await list(session, UNITS) : [],
+    backups: (await listObjects(api, VOLUME_BACKUPS, { namespace, signal })).items,
+    claims: (await listObjects(api, CLAIMS, { namespace, signal })).items,
+    statefulSets: (await listObjects(api, STATEFUL_SETS, { namespace, signal })).items,
+    units: includesUnits ? (await listObjects(api, UNITS, { signal })).items : [],
     machines,
   }
 }

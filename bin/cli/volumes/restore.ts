@@ -10,8 +10,6 @@ import {
 import { type BackupSource, sourceFor, sourceKey, type VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import type { Unit } from '../../../crds/unit/unit.ts'
-import { retry } from '../../../lib/async/retry.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { CLAIMS, SECRETS, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
 import type { Choice } from '../../../lib/domain/backups/default-backup.ts'
@@ -19,12 +17,13 @@ import { isDump } from '../../../lib/domain/backups/empty-backups.ts'
 import { listCaptureRisks } from '../../../lib/domain/backups/restore-risks.ts'
 import { DUMP_FILE } from '../../../lib/domain/restic/snapshots.ts'
 import { hasFeature } from '../client/fleet-info.ts'
-import { readObjectIfExists } from '../client/objects.ts'
+import { follow } from '../client/follow.ts'
+import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import { hasPermission, permissionFor } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
-import { CONTROLLER_WAIT_MS, list, listBackups, namesStatefulSet, resolveSource } from './backups.ts'
+import { CONTROLLER_WAIT_MS, listBackups, namesStatefulSet, resolveSource } from './backups.ts'
 import { BackupNotFoundError, chooseBackup, findSet } from './choose-backup.ts'
 import { readCopiesIfAllowed } from './copies.ts'
 import { findGlobalInstances } from './lost-volumes.ts'
@@ -50,8 +49,6 @@ interface Selection extends Choice {
   /** The backups to restore, starting with the chosen one. */
   readonly set: readonly Backup[]
 }
-
-const POLL_MS = 250
 
 export async function restore(session: Session, word: string, options: RestoreOptions): Promise<number> {
   const { out } = session
@@ -135,7 +132,7 @@ async function fetchWarnings(session: Session, request: TransferRequest): Promis
 
 /** Recreates the namespace if it was deleted, and waits for the controllers to list the backups in it. */
 async function selectBackups(session: Session, source: BackupSource, options: RestoreOptions): Promise<Selection> {
-  const { out, signal } = session
+  const { api, out, signal } = session
   const atMs = options.at === undefined ? undefined : parseSinceMs(options.at, Date.now())
   if (atMs !== undefined) out.note(`looking for the last backup up to ${new Date(atMs).toISOString()}`)
   const copies = await readCopiesIfAllowed(session, source)
@@ -145,14 +142,26 @@ async function selectBackups(session: Session, source: BackupSource, options: Re
   }
   if (options.dryRun) return select(await listBackups(session, source.namespace))
 
-  const untilMs = performance.now() + CONTROLLER_WAIT_MS - (await ensureNamespace(session, source.namespace))
-  return await retry(async () => select(await list(session, VOLUME_BACKUPS, source.namespace)), {
-    isRetryable: (error) => error instanceof BackupNotFoundError && performance.now() < untilMs,
-    onRetry: (_error, attempt) => {
-      if (attempt === 1) out.note('the namespace is new; waiting for its backups to be read from the repository')
+  const { namespace } = source
+  const remainingMs = CONTROLLER_WAIT_MS - (await ensureNamespace(session, namespace))
+  const read = async (): Promise<readonly Backup[]> =>
+    (await listObjects(api, VOLUME_BACKUPS, { namespace, signal })).items
+  const isNamespaceNew = remainingMs > 0
+  if (!isNamespaceNew) return select(await read())
+  return await follow(session, {
+    subject: 'the backups of the new namespace',
+    read,
+    check: (backups) => {
+      try {
+        return select(backups)
+      } catch (error) {
+        if (error instanceof BackupNotFoundError) return undefined
+        throw error
+      }
     },
-    delayMs: POLL_MS,
-    signal,
+    describe: () => 'the namespace is new; waiting for its backups to be read from the repository',
+    timeoutMs: remainingMs,
+    onTimeout: select,
   })
 }
 
@@ -193,10 +202,10 @@ async function describeDumpAccess(session: Session, { status }: Backup): Promise
 async function findTargetUnit(session: Session, backup: Backup, { as, to }: RestoreOptions): Promise<BackupSource> {
   const { api, signal } = session
   const name = as?.replace(/^unit\//, '') ?? backup.spec.source.name
-  const unit = (await readObjectIfExists(api, UNITS, name, { signal })) as Unit | undefined
+  const unit = await readObjectIfExists(api, UNITS, name, { signal })
   if (unit && (to === undefined || to === unit.status?.machineName)) return sourceFor({ name })
 
-  const instances = as ? [] : findGlobalInstances(backup, await list<Unit>(session, UNITS))
+  const instances = as ? [] : findGlobalInstances(backup, (await listObjects(api, UNITS, { signal })).items)
   const chosen = instances.find(({ spec }) => spec.machineName === to)
   if (chosen) return sourceFor(chosen.metadata)
   const machines = instances.map(({ spec }) => spec.machineName).join(', ')

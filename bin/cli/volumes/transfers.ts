@@ -12,17 +12,13 @@ import {
   type VolumeTransfer,
   wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
-import { collectionPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import { TRANSFERS } from '../../../lib/client/resources.ts'
 import { ACCEPT_EMPTY } from '../../../lib/domain/backups/empty-backups.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
-import { continuationOf, noteIfInterrupted } from '../client/continuation.ts'
-import { readObjectIfExists } from '../client/objects.ts'
-import { retryTransient } from '../client/retry.ts'
+import { continuationOf, type FollowOptions, follow, readerOf } from '../client/follow.ts'
+import { createObject, listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
-import { list } from './backups.ts'
 
 type Spec = VolumeTransfer['spec']
 /** The progress message of each phase. */
@@ -43,8 +39,7 @@ export interface TransferRequest {
   readonly isDryRun?: boolean
 }
 
-const POLL_MS = 250
-const BYTES_EVERY_MS = 4_000
+const PROGRESS_INTERVAL_MS = 4_000
 const NO_CONTROLLER_AFTER_MS = 5_000
 const PAST_TENSE = {
   Move: 'moved',
@@ -70,7 +65,8 @@ const OPERATION_STEPS: Partial<Record<TransferOperation, Steps>> = {
  * already created.
  */
 export async function runTransfers(session: Session, requests: readonly TransferRequest[]): Promise<VolumeTransfer[]> {
-  const earlier = await list<VolumeTransfer>(session, TRANSFERS, requests[0]?.target.namespace)
+  const { api, signal } = session
+  const { items: earlier } = await listObjects(api, TRANSFERS, { namespace: requests[0]?.target.namespace, signal })
   const running = requests.map((request) => earlier.find((one) => !isFinished(one) && isSameRequest(one, request)))
   const claimNames = requests.map(({ target }) => target.name).toSorted()
   const isGroup = requests.length > 1 || requests.some(({ isExclusive }) => isExclusive)
@@ -80,7 +76,7 @@ export async function runTransfers(session: Session, requests: readonly Transfer
   for (const [index, request] of requests.entries())
     started.push(running[index] ?? (await createTransfer(session, request, group)))
   const members = started[0] && !isGroup ? await awaitMembers(session, started[0]) : started
-  return await Promise.all(members.map((transfer) => follow(session, transfer)))
+  return await Promise.all(members.map((transfer) => followTransfer(session, transfer)))
 }
 
 export function haveSucceeded(transfers: readonly VolumeTransfer[]): boolean {
@@ -89,12 +85,20 @@ export function haveSucceeded(transfers: readonly VolumeTransfer[]): boolean {
 
 /** Resolves with the transfer and its members, once the controller has admitted or refused it. */
 async function awaitMembers(session: Session, created: VolumeTransfer): Promise<VolumeTransfer[]> {
-  const hasPhase = ({ status }: VolumeTransfer): boolean => status?.phase !== undefined
-  const listAll = (): Promise<VolumeTransfer[]> => list(session, TRANSFERS, created.metadata.namespace)
-  const onError = noteIfInterrupted(session, continuationOf('the transfer', created))
-  const admitted = await pollUntil(session, created, createTransferPrinter(session.out.line), hasPhase).catch(onError)
-  // Like the transfer itself, the command outlasts an outage of the server.
-  return listMembers(admitted, await retryTransient(session.signal, listAll).catch(onError))
+  const { api, out, signal } = session
+  const printProgress = createTransferPrinter(out.line)
+  return await follow(session, {
+    ...transferSubject(session, created),
+    check: async (transfer) => {
+      if (transfer.status?.phase === undefined) {
+        await printProgress(transfer)
+        return undefined
+      }
+      const { items } = await listObjects(api, TRANSFERS, { namespace: transfer.metadata.namespace, signal })
+      return listMembers(transfer, items)
+    },
+    continuation: continuationOf(created),
+  })
 }
 
 function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferRequest): boolean {
@@ -114,45 +118,45 @@ export async function createTransfer(
   const soleRequest = group || spec.import ? {} : { [SOLE_REQUEST]: 'true' }
   const metadata = { generateName, annotations: { ...soleRequest, ...(acceptsEmpty && { [ACCEPT_EMPTY]: 'true' }) } }
   const subject = target.kind === 'Unit' ? { unitName: target.name } : { claimName: target.name }
-  const body = { apiVersion: 'flotilla.dev/v1', kind: TRANSFERS.kind, metadata, spec: { ...subject, ...spec, group } }
+  const draft = { metadata, spec: { ...subject, ...spec, group } }
   // An older server would drop the fields that it does not know, and take a revert for a move.
-  const query = { fieldValidation: 'Strict', ...(isDryRun && { dryRun: 'All' }) }
-  const { value } = await api.request('POST', collectionPath(TRANSFERS, target.namespace), {
-    body,
-    query,
-    signal,
-  })
-  return value as VolumeTransfer
+  const query = { fieldValidation: 'Strict' }
+  return await createObject(api, TRANSFERS, draft, { namespace: target.namespace, query, isDryRun, signal })
+}
+
+/** The options of `follow` that all waits for a transfer share. */
+export function transferSubject(
+  session: Session,
+  transfer: VolumeTransfer,
+): Pick<FollowOptions<VolumeTransfer, never>, 'subject' | 'initial' | 'read' | 'onDeleted'> {
+  return {
+    subject: 'the transfer',
+    initial: transfer,
+    read: readerOf(session, TRANSFERS, transfer),
+    onDeleted: () => {
+      throw new Error(`volumetransfer/${transfer.metadata.name} was deleted`)
+    },
+  }
 }
 
 /** Prints the progress and the result, and resolves with the finished transfer. */
-export async function follow(
+export async function followTransfer(
   session: Session,
   started: VolumeTransfer,
   printProgress: TransferPrinter = createTransferPrinter(session.out.line),
 ): Promise<VolumeTransfer> {
-  const onError = noteIfInterrupted(session, continuationOf('the transfer', started))
-  const transfer = await pollUntil(session, started, printProgress).catch(onError)
-  await printProgress(transfer)
+  const transfer = await follow(session, {
+    ...transferSubject(session, started),
+    check: async (latest) => {
+      await printProgress(latest)
+      return isFinished(latest) ? latest : undefined
+    },
+    continuation: continuationOf(started),
+  })
   const { phase, message } = transfer.status ?? {}
   const done = PAST_TENSE[transferOperation(transfer)]
   if (phase === 'Failed')
     session.out.note(printable(`error: ${sourceKey(transferTarget(transfer))} was not ${done}: ${message}`))
-  return transfer
-}
-
-/** Prints the progress until the transfer has finished or `isReached` is true, and resolves with that version. */
-export async function pollUntil(
-  session: Session,
-  started: VolumeTransfer,
-  printProgress: TransferPrinter,
-  isReached: (transfer: VolumeTransfer) => boolean = () => false,
-): Promise<VolumeTransfer> {
-  let transfer = started
-  while (!isFinished(transfer) && !isReached(transfer)) {
-    await printProgress(transfer)
-    transfer = await pollTransfer(session, transfer)
-  }
   return transfer
 }
 
@@ -167,26 +171,13 @@ export function createTransferPrinter(print: Print): TransferPrinter {
     const { phase = '', message = '' } = transfer.status ?? {}
     const hasSucceeded = phase === 'Succeeded'
     const text = hasSucceeded ? message : describeProgress(transfer, nowMs - startMs)
-    const isDue = phase !== shown.phase || nowMs - shown.atMs > BYTES_EVERY_MS
+    const isDue = phase !== shown.phase || nowMs - shown.atMs > PROGRESS_INTERVAL_MS
     if (phase === 'Failed' || text === shown.text || !isDue) return
     shown = { text, phase, atMs: nowMs }
     const done = wasUnnecessary(transfer) ? 'unchanged' : PAST_TENSE[transferOperation(transfer)]
     const outcome = hasSucceeded ? ` ${done}` : ''
     await print(printable(`${sourceKey(transferTarget(transfer))}${outcome}: ${text}`))
   }
-}
-
-/** Resolves with the same version while the server is unavailable. */
-export async function pollTransfer({ api, signal }: Session, transfer: VolumeTransfer): Promise<VolumeTransfer> {
-  const { name, namespace } = transfer.metadata
-  await sleep(systemClock, POLL_MS, signal)
-  signal.throwIfAborted()
-  const latest = await readObjectIfExists(api, TRANSFERS, name, { namespace, signal }).catch((error: unknown) => {
-    if (signal.aborted || !isTransientError(error)) throw error
-    return transfer
-  })
-  if (latest === undefined) throw new Error(`volumetransfer/${name} was deleted`)
-  return latest as VolumeTransfer
 }
 
 function describeProgress({ spec, status = {} }: VolumeTransfer, elapsedMs: number): string {

@@ -1,11 +1,10 @@
 /** Announces the claims that a restore or revert rewinds besides the named ones, and obtains the user's consent. */
 import { haveSameTemplate, isReplicaBackup, listRestorableSources } from '../../../crds/backup/replica-backups.ts'
 import type { BackupSource, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
-import type { PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import {
   CLAIMS,
   DATA_COPIES,
+  type ObjectOfType,
   PODS,
   type ResourceType,
   TRANSFERS,
@@ -14,17 +13,12 @@ import {
 import { describeRestoredToo, listBoundNames } from '../../../lib/domain/backups/unnamed-claims.ts'
 import { listReleasedCopies, listSwitchedWith } from '../../../lib/domain/data-copies/contemporaries.ts'
 import type { Copy } from '../../../lib/domain/data-copies/copies.ts'
-import {
-  type ClaimScope,
-  findClaimGroup,
-  findClaimUsers,
-  type Workload,
-} from '../../../lib/domain/workloads/claim-groups.ts'
+import { type ClaimScope, findClaimGroup, findClaimUsers } from '../../../lib/domain/workloads/claim-groups.ts'
 import { listClaimsWrittenBy } from '../../../lib/domain/workloads/writable-claims.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
+import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { askToContinue } from '../terminal/confirm.ts'
-import { list } from './backups.ts'
 
 export interface ConsentOptions {
   readonly yes?: boolean
@@ -66,7 +60,7 @@ export async function confirmRestore(
 export async function listRevertedWith(session: Session, copy: Copy): Promise<string[]> {
   const { owner } = copy.spec
   if (owner.kind === 'Unit') return []
-  const transfers = await listIfAllowed<VolumeTransfer>(session, TRANSFERS, owner.namespace)
+  const transfers = await listIfAllowed(session, TRANSFERS, owner.namespace)
   return listSwitchedWith(copy, transfers) ?? (await listReleasedWith(session, copy, owner))
 }
 
@@ -86,16 +80,17 @@ export async function confirmRevert(
 async function listReleasedWith(session: Session, copy: Copy, { namespace, name }: BackupSource): Promise<string[]> {
   const { claimNames } = findClaimGroup(name, await readClaimScope(session, namespace))
   const others = claimNames.filter((other) => other !== name)
-  const copies = await list<Copy>(session, DATA_COPIES, namespace)
+  const { items: copies } = await listObjects(session.api, DATA_COPIES, { namespace, signal: session.signal })
   return listReleasedCopies(copy, copies, others).map(({ spec }) => spec.owner.name)
 }
 
 async function listRewound(session: Session, names: readonly string[], namespace: string): Promise<readonly string[]> {
   if (names.length === 0) return []
-  const claims = await list<PersistentVolumeClaim>(session, CLAIMS, namespace).catch(
+  const { api, signal } = session
+  const claims = await listObjects(api, CLAIMS, { namespace, signal }).catch(
     warnIfForbidden(session, 'cannot check whether the other claims have data'),
   )
-  return claims ? listBoundNames(names, claims) : names
+  return claims ? listBoundNames(names, claims.items) : names
 }
 
 /** Whether a pod that writes to the claim writes to none of the named ones. Pure. */
@@ -107,15 +102,21 @@ function hasOtherWriter(claimName: string, scope: ClaimScope, isNamed: (claimNam
 
 async function readClaimScope(session: Session, namespace: string): Promise<ClaimScope> {
   const [pods, workloads] = await Promise.all([
-    listIfAllowed<Pod>(session, PODS, namespace),
-    Promise.all(WORKLOAD_TYPES.map((type) => listIfAllowed<Workload>(session, type, namespace))),
+    listIfAllowed(session, PODS, namespace),
+    Promise.all(WORKLOAD_TYPES.map((type) => listIfAllowed(session, type, namespace))),
   ])
   return { namespace, pods, workloads: workloads.flat() }
 }
 
-async function listIfAllowed<T>(session: Session, type: ResourceType, namespace: string): Promise<T[]> {
+async function listIfAllowed<R extends ResourceType>(
+  session: Session,
+  type: R,
+  namespace: string,
+): Promise<readonly ObjectOfType<R>[]> {
+  const { api, signal } = session
   const onError = warnIfForbidden(session, 'cannot check which other data is affected')
-  return (await list<T>(session, type, namespace).catch(onError)) ?? []
+  const list = await listObjects(api, type, { namespace, signal }).catch(onError)
+  return list?.items ?? []
 }
 
 async function requireYes({ io, signal }: Session, claimNames: readonly string[]): Promise<void> {

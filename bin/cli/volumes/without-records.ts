@@ -3,12 +3,11 @@
  * cannot read DataCopies. Kept data is identified by the transfer that has replaced it.
  */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { affects, hasReplacedData, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import { objectPath, PODS, type ResourceType, TRANSFERS, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
-import { findClaimGroup, type Workload } from '../../../lib/domain/workloads/claim-groups.ts'
+import { PODS, type ResourceType, TRANSFERS, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
+import { findClaimGroup } from '../../../lib/domain/workloads/claim-groups.ts'
+import { listObjects, patchObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { list } from './backups.ts'
 import type { TransferRequest } from './transfers.ts'
 
 const REPLICATION_CONTROLLERS: ResourceType = {
@@ -19,18 +18,19 @@ const REPLICATION_CONTROLLERS: ResourceType = {
 
 /** `first`, and the named claims that share a pod with it. The controllers of that release add no claim to a move. */
 export async function findMoveGroup(
-  session: Session,
+  { api, signal }: Session,
   first: BackupSource,
   named: readonly BackupSource[],
 ): Promise<BackupSource[]> {
   if (first.kind === 'Unit') return [first]
   const { namespace } = first
-  const pods = await list<Pod>(session, PODS, namespace)
+  const { items: pods } = await listObjects(api, PODS, { namespace, signal })
   const types = [...WORKLOAD_TYPES, REPLICATION_CONTROLLERS]
-  const workloads = await Promise.all(types.map((type) => list<Workload>(session, type, namespace)))
+  const lists = await Promise.all(types.map((type) => listObjects(api, type, { namespace, signal })))
+  const workloads = lists.flatMap(({ items }) => items)
   const keys = new Set(named.map(sourceKey))
   const isNamed = (name: string): boolean => keys.has(sourceKey({ ...first, name }))
-  const { claimNames } = findClaimGroup(first.name, { namespace, pods, workloads: workloads.flat() }, isNamed)
+  const { claimNames } = findClaimGroup(first.name, { namespace, pods, workloads }, isNamed)
   return claimNames.map((name) => ({ ...first, name }))
 }
 
@@ -59,15 +59,15 @@ export async function discardByTransfer(session: Session, target: BackupSource):
   if (transfers.length === 0) return await out.line(`${sourceKey(target)} has no replaced data`)
   out.note('warning: the records of the copies are not available, so this command cannot check what is deleted')
   for (const { metadata, status } of transfers) {
-    const patch = { body: { spec: { discardReplaced: true } }, contentType: 'application/merge-patch+json', signal }
-    await api.request('PATCH', objectPath(TRANSFERS, metadata.name, target.namespace), patch)
+    const body = { spec: { discardReplaced: true } }
+    await patchObject(api, TRANSFERS, metadata.name, { namespace: target.namespace, body, signal })
     await out.line(`the data that was replaced at ${status?.phaseTime} is marked for deletion`)
   }
 }
 
-/** Of the target's namespace, newest first. */
-async function listWithReplacedData(session: Session, { namespace }: BackupSource): Promise<VolumeTransfer[]> {
-  const transfers = await list<VolumeTransfer>(session, TRANSFERS, namespace)
+/** Lists the transfers in the target's namespace that have replaced data, newest first. */
+async function listWithReplacedData({ api, signal }: Session, { namespace }: BackupSource): Promise<VolumeTransfer[]> {
+  const { items: transfers } = await listObjects(api, TRANSFERS, { namespace, signal })
   const finishedMs = ({ status }: VolumeTransfer): number => Date.parse(status?.phaseTime ?? '')
   return transfers.filter(hasReplacedData).sort((a, b) => finishedMs(b) - finishedMs(a))
 }
