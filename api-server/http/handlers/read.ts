@@ -143,7 +143,7 @@ export async function streamWatch(
     if (parameters.initialEventsEnd) stream.bookmark({ 'k8s.io/initial-events-end': 'true' })
   } catch (error) {
     if (error === closed.signal.reason) return
-    // Errors are now events. Any code other than 410 permanently stops a client-node informer.
+    // Errors are now events. A client-node informer lists again only after the code 410.
     if (!(error instanceof StatusError)) throw error
     stream.end(errorEventLine(error))
   }
