@@ -1,4 +1,4 @@
-/** Generates docs/reference/ from the command definitions, the schemas, the metrics and the Compose keys. `--check` only compares. */
+/** Generates docs/reference/ from the commands, the schemas, the keys, the metrics and the Compose keys. `--check` only compares. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
@@ -7,6 +7,7 @@ import { FLOTILLA_KINDS } from '../../crds/index.ts'
 import { fieldSchemas, type JsonSchema } from '../../crds/kind/json-schema.ts'
 import { KEY_RULES } from '../compose/mapping/keys.ts'
 import { createProgram, showAllCommands } from '../program.ts'
+import { keySections } from './key-reference.ts'
 import { kubernetesFieldSections } from './kubernetes-fields.ts'
 import { wrapProse } from './wrap-prose.ts'
 
@@ -92,6 +93,7 @@ const pages: Record<string, string[]> = {
     'These kinds are cluster-scoped and belong to `flotilla.dev/v1`. `kubectl explain` shows the same text.',
     ...kindSections(),
   ],
+  'keys.md': keySections(),
   'kubernetes-fields.md': kubernetesFieldSections(),
   'metrics.md': [
     metricSection('API server', 'server'),

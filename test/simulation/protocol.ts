@@ -17,7 +17,7 @@ export interface RunRequest {
 
 export interface Violation {
   /** `scenario` is a failed expectation, or an exception in any process. */
-  readonly invariant: 'erased' | 'stale' | 'exclusive' | 'budget' | 'convergence' | 'scenario'
+  readonly invariant: 'erased' | 'stale' | 'exclusive' | 'budget' | 'convergence' | 'keys' | 'scenario'
   readonly message: string
 }
 

@@ -1,55 +1,34 @@
 /** Separates the part of an object that people edit from the part that the system maintains. Pure. */
 
+import { KEY_PREFIX } from '../../../crds/keys/declaration.ts'
+import { KEYS } from '../../../crds/keys/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { sameJson } from '../../encoding/same-json.ts'
-import { SHARED_PATH } from '../data-copies/volume-affinity.ts'
+
+const ANNOTATIONS = KEYS.filter(({ type }) => type === 'annotation')
 
 /** Annotations that hold a controller's state or a one-time request. An old value must never be written again. */
 export const STATE_ANNOTATIONS: ReadonlySet<string> = new Set([
   'control-plane.alpha.kubernetes.io/leader',
   'deployment.kubernetes.io/revision',
   'deprecated.daemonset.template.generation',
-  'flotilla.dev/certificates',
-  'flotilla.dev/compose-displacement',
-  'flotilla.dev/data-replaced-at',
-  'flotilla.dev/directory',
-  'flotilla.dev/evict-from',
-  'flotilla.dev/exits',
-  'flotilla.dev/held-by',
-  'flotilla.dev/keep-until',
-  'flotilla.dev/last-failed-run',
-  'flotilla.dev/moved-from',
-  'flotilla.dev/moved-unready',
-  'flotilla.dev/pending-switch',
-  'flotilla.dev/port-claims',
-  'flotilla.dev/previous-reclaim-policy',
-  'flotilla.dev/reboot',
-  'flotilla.dev/replaced-by',
-  'flotilla.dev/replaced-volume',
-  'flotilla.dev/start-exited',
-  'flotilla.dev/stopped',
-  'flotilla.dev/update-awaited-pods',
-  'flotilla.dev/update-drained',
-  'flotilla.dev/update-postponed',
-  'flotilla.dev/update-turn',
-  'flotilla.dev/update-undo',
-  'flotilla.dev/used-bytes',
-  'flotilla.dev/volume-binding-mode',
-  'ingress.flotilla.dev/take-ports',
-  'ingress.flotilla.dev/host-claims',
   'volume.kubernetes.io/selected-node',
-  'flotilla.dev/newer-copy',
   'volume.kubernetes.io/storage-provisioner',
+  ...ANNOTATIONS.filter(({ undo }) => undo === 'forget').map(({ key }) => key),
 ])
+
+const VOLUME_SETTINGS: ReadonlySet<string> = new Set(
+  ANNOTATIONS.filter(({ on, undo }) => on.includes('PersistentVolume') && undo === 'restore').map(({ key }) => key),
+)
 
 /**
  * Whether the system maintains the annotation, so that an undo keeps its current value. Those of a PersistentVolume
- * say where its data is and protect it, so all of them count, except for the one that is a setting.
+ * say where its data is and protect it, so all but its settings count, including those of a later release.
  */
 export function isSystemAnnotation(object: ApiObject, key: string): boolean {
   if (STATE_ANNOTATIONS.has(key)) return true
-  return typeKeyOf(object) === 'v1 PersistentVolume' && key.startsWith('flotilla.dev/') && key !== SHARED_PATH
+  return typeKeyOf(object) === 'v1 PersistentVolume' && key.startsWith(KEY_PREFIX) && !VOLUME_SETTINGS.has(key)
 }
 
 /** The fields of `spec` that are normally assigned after creation. */

@@ -1,4 +1,6 @@
 /** Computes the write that returns an object to an earlier state, and what that write cannot restore. Pure. */
+
+import { UPDATE_UNDO } from '../../../crds/keys/machines.ts'
 import type { ApiObject, Metadata } from '../../../crds/kind/kind.ts'
 import { drainTaint, withoutDrain } from '../../../crds/machine/drain.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -51,7 +53,7 @@ export function withSystemAnnotations(earlier: ApiObject, later: ApiObject): Api
 /** The update controller has drained this Machine or Node, and only it ends that drain. */
 function isDrainedForUpdate(object: ApiObject): boolean {
   const isMachine = ['flotilla.dev/v1 Machine', 'v1 Node'].includes(typeKeyOf(object))
-  return isMachine && object.metadata.annotations?.['flotilla.dev/update-undo'] !== undefined
+  return isMachine && object.metadata.annotations?.[UPDATE_UNDO] !== undefined
 }
 
 function withDrainOf(current: ApiObject, machine: ApiObject): ApiObject {

@@ -199,4 +199,14 @@ test("undo keeps the system's annotations of a volume, also unknown ones, and re
   assert.equal((await admin.get(path)).metadata.annotations, annotations)
 })
 
+test("undo keeps the record of the server's restores, without which lost data counts as deleted", async () => {
+  const path = `${NAMESPACES}/kube-system`
+  await admin.patch(path, { metadata: { labels: { edited: 'true' } } })
+  const restores = JSON.stringify([{ time: '2026-01-01T00:00:00Z', backupRevision: 7, known: [] }])
+  await controllers.patch(path, { metadata: { annotations: { 'flotilla.dev/restores': restores } } })
+  await admin.undo(path, { to: 1 })
+  const { labels, annotations } = (await admin.get(path)).metadata
+  assert.equal([labels.edited, annotations?.['flotilla.dev/restores']], [undefined, restores])
+})
+
 test.run()

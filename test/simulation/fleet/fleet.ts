@@ -50,7 +50,10 @@ export class Fleet implements FleetView {
   #crash: Crash | undefined
 
   constructor(pki: Files) {
-    this.server = new Server(pki, (description) => this.onWrite('store', description))
+    this.server = new Server(pki, {
+      onWrite: (description) => this.onWrite('store', description),
+      onKeyViolation: (message) => this.report({ invariant: 'keys', message }),
+    })
     setActiveFleet(this)
   }
 

@@ -7,7 +7,7 @@ import { Disk, type Files } from '../runtime/disk.ts'
 import type { Endpoint } from '../runtime/http-client.ts'
 import { createTraceLog } from '../runtime/log.ts'
 import { Daemon } from './daemon.ts'
-import { Storage } from './storage.ts'
+import { Storage, type StorageObserver } from './storage.ts'
 
 const DATA_DIR = '/var/lib/flotilla'
 const PKI_DIR = join(DATA_DIR, 'pki')
@@ -20,9 +20,9 @@ export class Server {
   /** Runs in the server's process after each start. */
   onStarted: ((server: ApiServer) => void) | undefined
 
-  constructor(pki: Files, onWrite: (description: string) => void) {
+  constructor(pki: Files, observer: StorageObserver) {
     this.#disk.replaceFiles(PKI_DIR, pki)
-    this.storage = new Storage(onWrite)
+    this.storage = new Storage(observer)
   }
 
   readCertificate(identity: string): X509Certificate {

@@ -3,11 +3,17 @@ import { Safeguards } from '../../../api-server/backups/offline/safeguards.ts'
 import { openMemoryStore } from '../../../api-server/store/memory.ts'
 import { type KeyValue, type Operation, prefixRange, type Store } from '../../../api-server/store/store.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
+import { listKeyViolations } from '../../support/objects/declared-keys.ts'
 import { elapse } from '../runtime/kernel.ts'
 
 export interface StoreContent {
   readonly revision: bigint
   readonly items: readonly KeyValue[]
+}
+
+export interface StorageObserver {
+  onWrite(description: string): void
+  onKeyViolation(message: string): void
 }
 
 /** As in a real restore, the new revisions are above all that the fleet has seen. */
@@ -16,11 +22,11 @@ const RESTORE_GAP = 1_000_000_000n
 const ROUTINE_KEY = /\/(?:leases|events)\//
 
 export class Storage {
-  readonly #onWrite: (description: string) => void
+  readonly #observer: StorageObserver
   #store = openMemoryStore()
 
-  constructor(onWrite: (description: string) => void) {
-    this.#onWrite = onWrite
+  constructor(observer: StorageObserver) {
+    this.#observer = observer
   }
 
   read(): Promise<StoreContent> {
@@ -34,8 +40,9 @@ export class Storage {
     store.txn = async (transaction, options) => {
       await elapse(1)
       const result = await commit(transaction, options)
+      for (const message of transaction.operations.flatMap(checkKeys)) this.#observer.onKeyViolation(message)
       const operations = transaction.operations.filter(({ key }) => !ROUTINE_KEY.test(key))
-      if (result.ok && operations.length > 0) this.#onWrite(operations.map(describeOperation).join(', '))
+      if (result.ok && operations.length > 0) this.#observer.onWrite(operations.map(describeOperation).join(', '))
       return result
     }
     this.#store = store
@@ -49,6 +56,11 @@ export class Storage {
     this.#store = openMemoryStore({ content: { revision: this.#store.revision + RESTORE_GAP, items } })
     return safeguards.minimumOutageMs
   }
+}
+
+function checkKeys(operation: Operation): string[] {
+  const object = 'value' in operation ? tryParseObject(Buffer.from(operation.value).toString()) : undefined
+  return typeof object?.kind === 'string' ? listKeyViolations({ ...object, kind: object.kind }) : []
 }
 
 function describeOperation(operation: Operation): string {
