@@ -1,13 +1,15 @@
 /** The fleet-wide objects that a server's cloud-config creates. Existing objects are never changed. */
 import { isDeepStrictEqual } from 'node:util'
-import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
-import { typedClient } from '../../lib/client/typed-client.ts'
+import { UPDATE_POLICIES } from '../../lib/client/resources.ts'
 import type { DaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
-import type { Api } from '../cli/client/api.ts'
+import { type Api, listTimeoutMs } from '../cli/client/api.ts'
+import { callRoute, createObject, listObjects, type Route } from '../cli/client/objects.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 
 const NETWORK_KEY = '/v2/keys/coreos.com/network/config'
+const READ_NETWORK: Route<{ readonly node?: { readonly value?: string } }> = { method: 'GET', path: NETWORK_KEY }
+const WRITE_NETWORK: Route<unknown> = { method: 'PUT', path: NETWORK_KEY }
 const DEFAULT_NETWORK = '{"Network": "10.244.0.0/16"}'
 
 export async function createFleetDefaults(api: Api, settings: DaemonSettings, session: CommandContext): Promise<void> {
@@ -30,14 +32,13 @@ export function warnAboutFleetDefaults({ reboots, channel, network }: DaemonSett
 }
 
 async function createDefaultPolicy(api: Api, spec: object, { print, note, signal }: CommandContext): Promise<void> {
-  const client = typedClient(api)
-  const { items } = await client.list(UpdatePolicy, { signal })
+  const { items } = await listObjects(api, UPDATE_POLICIES, { timeoutMs: listTimeoutMs(), signal })
   if (items.length > 0) {
     if (!items.some((policy) => contains(policy.spec, spec)))
       note('warning: the fleet already has a different UpdatePolicy, which is kept: see "flotilla get updatepolicies"')
     return
   }
-  if (await isCreated(client.create(UpdatePolicy, { metadata: { name: 'default' }, spec }, { signal })))
+  if (await isCreated(createObject(api, UPDATE_POLICIES, { metadata: { name: 'default' }, spec }, { signal })))
     await print('updatepolicy/default: created for all machines')
 }
 
@@ -51,9 +52,9 @@ function contains(actual: unknown, wanted: unknown): boolean {
 async function createNetwork(api: Api, given: string | undefined, session: CommandContext): Promise<void> {
   const { print, note, signal } = session
   const query = { value: given ?? DEFAULT_NETWORK, prevExist: 'false' }
-  if (await isCreated(api.request('PUT', NETWORK_KEY, { query, signal }))) return print('fleet network: created')
+  if (await isCreated(callRoute(api, WRITE_NETWORK, { query, signal }))) return print('fleet network: created')
   if (given === undefined) return
-  const { node } = (await api.request('GET', NETWORK_KEY, { signal })).value as { node?: { value?: string } }
+  const { node } = await callRoute(api, READ_NETWORK, { signal })
   const rangeOf = (text = '') => /"network"\s*:\s*"([^"]+)"/i.exec(text)?.[1]
   if (rangeOf(node?.value) !== rangeOf(given))
     note(

@@ -2,13 +2,14 @@
 import { networkInterfaces } from 'node:os'
 import { setTimeout as delay } from 'node:timers/promises'
 import { readMemberFile } from '../../api-server/managed-etcd/member.ts'
-import { Machine } from '../../crds/machine/machine.ts'
-import { typedClient } from '../../lib/client/typed-client.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { MACHINES } from '../../lib/client/resources.ts'
 import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
 import { readMembers } from '../../lib/domain/server-api/member-requests.ts'
 import { findHostMachines, isVoter, listMemberHosts } from '../../lib/domain/server-api/membership.ts'
 import { DATA_DIR } from '../../lib/os/installation.ts'
-import { openApi } from '../cli/client/api.ts'
+import { listTimeoutMs, openApi } from '../cli/client/api.ts'
+import { listObjects } from '../cli/client/objects.ts'
 
 interface JoinTarget {
   readonly readMembers: () => Promise<readonly MemberReport[]>
@@ -63,7 +64,7 @@ export async function rejectDeadMembers(
   const api = openApi({ kubeconfig }, {})
   const target: JoinTarget = {
     readMembers: async () => (await readMembers(api, signal)) ?? [],
-    readMachines: async () => (await typedClient(api).list(Machine, { signal })).items,
+    readMachines: async () => (await listObjects(api, MACHINES, { timeoutMs: listTimeoutMs(), signal })).items,
     ownAddresses: advertiseHost === undefined ? localAddresses : [advertiseHost, ...localAddresses],
     ownMemberName: ownMember?.name,
   }

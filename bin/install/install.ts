@@ -6,12 +6,11 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, realpath, rm } from 'node:fs/promises'
 import { join as joinPath } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { readMemberFile } from '../../api-server/managed-etcd/member.ts'
-import { Machine } from '../../crds/machine/machine.ts'
+import { waitFor } from '../../lib/async/wait-for.ts'
+import { MACHINES } from '../../lib/client/resources.ts'
 import { serverOf } from '../../lib/client/server-addresses.ts'
-import { typedClient } from '../../lib/client/typed-client.ts'
 import type { JoinCredentials } from '../../lib/domain/join/credentials.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { run } from '../../lib/os/command.ts'
@@ -24,6 +23,8 @@ import { JOIN_REQUEST_FILE } from '../../lib/os/server-service.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { openApi, openPinnedApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
+import { callRoute, readObject } from '../cli/client/objects.ts'
+import { VERSION } from '../cli/client/routes.ts'
 import { describeBackups } from '../daemons/backup-flags.ts'
 import { join } from '../daemons/join/join.ts'
 import { machineNameFor } from '../daemons/machine-name.ts'
@@ -94,7 +95,7 @@ export async function installServer(
   await install('server', { settings, isOutdated: hasNewSandbox || !existsSync(forControllers) }, print)
   await waitUntilReady('server', signal, async () => {
     const api = openPinnedApi({ kubeconfig }, {})
-    await api.request('GET', '/version', { signal }).finally(() => api.close())
+    await callRoute(api, VERSION, { signal }).finally(() => api.close())
     return existsSync(forControllers)
   }).catch(async (error: unknown) => {
     if (error instanceof StartFailedError) await revertServer(saved, wasInUse, print)
@@ -199,7 +200,7 @@ export async function installAgent(
   const name = chosen ?? machineNameFor(loadKubeconfig(KUBECONFIG))
   const api = openApi({ kubeconfig: KUBECONFIG }, {})
   await waitUntilReady('agent', signal, async () => {
-    const machine = await typedClient(api).get(Machine, name, { signal })
+    const machine = await readObject(api, MACHINES, name, { signal })
     return isMachineReady(machine)
   }).finally(() => api.close())
   await print(`ready: this host is machine ${name}`, 'ready')
@@ -361,7 +362,8 @@ async function waitUntilReady(part: Component, signal: AbortSignal, isReady: () 
     nextPollMs = performance.now() + SYSTEMD_POLL_INTERVAL_MS
     return (await property(part, 'NRestarts')) !== restarts || (await property(part, 'ActiveState')) === 'failed'
   }
-  while (!(await isReady().catch(() => false))) {
+  const check = async (): Promise<true | undefined> => {
+    if (await isReady().catch(() => false)) return true
     if (await hasExited()) {
       const why = await readLastError(part)
       await systemctl('disable', '--now', serviceOf(part))
@@ -369,8 +371,9 @@ async function waitUntilReady(part: Component, signal: AbortSignal, isReady: () 
     }
     if (performance.now() > endMs)
       throw new Error(`${serviceOf(part)} is running but not ready yet: see "journalctl -fu flotilla-${part}"`)
-    await delay(POLL_MS, undefined, { signal })
+    return undefined
   }
+  await waitFor(check, { what: serviceOf(part), timeoutMs: Number.POSITIVE_INFINITY, everyMs: POLL_MS, signal })
 }
 
 async function readLastError(part: Component): Promise<string> {

@@ -1,15 +1,14 @@
 /** Prepares this host with the credentials of its machine, before the agent starts and is given workloads. */
 
 import { join } from 'node:path'
-import { Namespace } from '../../crds/kubernetes/index.ts'
-import { Machine } from '../../crds/machine/machine.ts'
-import { typedClient } from '../../lib/client/typed-client.ts'
+import { MACHINES, NAMESPACES } from '../../lib/client/resources.ts'
 import { hasSecureDefaults, SETTINGS_NAMESPACE } from '../../lib/domain/access/fleet-settings.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { CONFIG_DIR } from '../../lib/os/installation.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { openApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
+import { patchObject, readObject } from '../cli/client/objects.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 import { machineNameFor } from '../daemons/machine-name.ts'
 import type { Labels } from './labels.ts'
@@ -25,13 +24,12 @@ export async function labelMachine(labels: Labels, { print, signal }: Context): 
   if (Object.keys(labels).length === 0) return
   const api = openApi({ kubeconfig: KUBECONFIG }, {}, (text) => void print(`warning: ${text}`))
   try {
-    const client = typedClient(api)
     const name = machineNameFor(loadKubeconfig(KUBECONFIG))
-    const { metadata } = await client.get(Machine, name, { signal })
+    const { metadata } = await readObject(api, MACHINES, name, { signal })
     const missing = Object.entries(labels).filter(([key, value]) => metadata.labels?.[key] !== value)
     if (missing.length === 0) return
     const body = { metadata: { labels: Object.fromEntries(missing) } }
-    await client.patch(Machine, name, { type: 'merge', body, signal })
+    await patchObject(api, MACHINES, name, { body, signal })
     await print(`labels of this machine: ${missing.map(([key, value]) => `${key}=${value}`).join(', ')}`)
   } finally {
     await api.close()
@@ -44,7 +42,7 @@ export async function applySecureDefaults({ print, signal }: Context): Promise<v
     runOrThrow('sh', ['-c', script], { input, what: 'configuring Docker', timeoutMs: SCRIPT_TIMEOUT_MS, signal })
   const api = openApi({ kubeconfig: KUBECONFIG }, {})
   try {
-    if (!hasSecureDefaults(await typedClient(api).get(Namespace, SETTINGS_NAMESPACE, { signal }))) return
+    if (!hasSecureDefaults(await readObject(api, NAMESPACES, SETTINGS_NAMESPACE, { signal }))) return
     const obstacle = await enableLiveRestore(run, signal)
     await print(obstacle ? `warning: live-restore is off, because ${obstacle}` : "Docker's live-restore is on")
   } catch (error) {

@@ -3,6 +3,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import { CHANNEL_NAME } from '../../crds/update-policy/channel-name.ts'
 import { runLocalCommand, withExamples } from '../cli/client/session.ts'
 import type { Io } from '../cli/terminal/io.ts'
+import { appendFlagValue } from '../cli/terminal/options.ts'
 import { defaultKeysDirectory, GIB, keysOption, parseSize } from './options.ts'
 
 export function addOsCommands(program: Command, io: Io): void {
@@ -75,14 +76,10 @@ function addRun(os: Command, io: Io): void {
     .option(
       '--ssh-key <file>',
       'public key to authorize; repeatable (default: those of ssh-agent and ~/.ssh)',
-      collect(String),
+      appendFlagValue,
     )
     .option('--ssh-port <port>', 'port on 127.0.0.1 for SSH (default: 2222, or a free one)', integerUpTo(65_535))
-    .option(
-      '--forward <host:guest>',
-      'forward a TCP port on 127.0.0.1 to the machine; repeatable',
-      collect(parseForward),
-    )
+    .option('--forward <host:guest>', 'forward a TCP port on 127.0.0.1 to the machine; repeatable', appendForward)
     .addOption(
       new Option('--accel <name>', 'auto uses KVM if a probe boot works, and otherwise emulation (tcg)')
         .choices(['auto', 'kvm', 'tcg'])
@@ -133,13 +130,11 @@ function integerUpTo(max: number) {
   }
 }
 
-function parseForward(text: string) {
-  const [host = '', guest = ''] = matching(/^\d+:\d+$/, 'two ports, such as 8080:80')(text).split(':')
-  return { host: integerUpTo(65_535)(host), guest: integerUpTo(65_535)(guest) }
-}
+type Forward = Readonly<Record<'host' | 'guest', number>>
 
-function collect<T>(parse: (text: string) => T) {
-  return (text: string, earlier: readonly T[] = []): T[] => [...earlier, parse(text)]
+function appendForward(text: string, earlier: readonly Forward[] = []): Forward[] {
+  const [host = '', guest = ''] = matching(/^\d+:\d+$/, 'two ports, such as 8080:80')(text).split(':')
+  return [...earlier, { host: integerUpTo(65_535)(host), guest: integerUpTo(65_535)(guest) }]
 }
 
 interface Options {

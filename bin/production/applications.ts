@@ -59,7 +59,7 @@ const RESOURCES = ['cpu', 'memory']
 export function listApplications(facts: ApplicationFacts): Application[] {
   const applications = [
     ...facts.deployments.map((workload) => describeWorkload('Deployment', workload, facts)),
-    ...facts.statefulSets.map((workload) => describeWorkload('StatefulSet', workload, facts)),
+    ...facts.statefulSets.map((workload) => describeStatefulSet(workload, facts)),
     ...facts.daemonSets.map((workload) => describeWorkload('DaemonSet', workload, facts)),
     ...facts.units.filter(isLongRunning).map((unit) => describeUnit(unit, facts)),
   ]
@@ -70,6 +70,12 @@ function isLongRunning(unit: Readonly<Unit>): boolean {
   const { desiredState, unitName = unit.metadata.name } = unit.spec
   if (desiredState !== 'launched' || !unitName.endsWith('.service') || parentUid(unit) || isMirror(unit)) return false
   return parseValidUnit(unit.spec)?.all('Service', 'Type').at(-1) !== 'oneshot'
+}
+
+function describeStatefulSet(set: StatefulSet, facts: ApplicationFacts): Application {
+  const application = describeWorkload('StatefulSet', set, facts)
+  const primaryServices = facts.services.filter((service) => selectsPrimary(service, set))
+  return { ...application, services: [...application.services, ...primaryServices] }
 }
 
 function describeWorkload(
@@ -85,9 +91,6 @@ function describeWorkload(
   const pods = facts.pods.filter(
     (pod) => pod.metadata.namespace === namespace && isActive(pod) && selects(spec.selector, pod.metadata.labels),
   )
-  const primaryServices = facts.services.filter(
-    (service) => kind === 'StatefulSet' && selectsPrimary(service, workload as StatefulSet),
-  )
   // A LimitRange adds requests to the pods, but not to the template.
   const isRequested = (resource: string): boolean =>
     hasRequest(template, resource) || (pods.length > 0 && pods.every((pod) => hasRequest(pod, resource)))
@@ -99,7 +102,7 @@ function describeWorkload(
     replicas: 'replicas' in spec ? spec.replicas : undefined,
     isScalable: kind !== 'DaemonSet',
     members: pods.map((pod) => ({ ref: formatRef({ kind: 'Pod', ...pod.metadata }), machine: pod.spec.nodeName })),
-    services: [...findServices(namespace, labels, facts), ...primaryServices],
+    services: findServices(namespace, labels, facts),
     images: template.spec.containers.flatMap(({ image }) => image ?? []),
     missingRequests: RESOURCES.filter((resource) => !isRequested(resource)),
     hasProbe: template.spec.containers.some(({ readinessProbe }) => readinessProbe),

@@ -1,11 +1,9 @@
-/** What the items of the checklist are judged by. */
+/** The facts by which the items of the checklist are judged. */
 
 import type { DNSName } from '../../crds/dns/dns-name.ts'
-import * as kinds from '../../crds/index.ts'
 import type { ObjectOf } from '../../crds/kind/kind.ts'
-import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
-import { IngressClass } from '../../crds/kubernetes/network.ts'
-import { NotificationReceiver } from '../../crds/notification/receiver.ts'
+import type { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
+import * as resources from '../../lib/client/resources.ts'
 import type { StoredToken } from '../../lib/domain/access/bootstrap-token.ts'
 import type { Assessment } from '../../lib/domain/diagnosis/report.ts'
 import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
@@ -17,36 +15,50 @@ import type { Host } from './hosts.ts'
 export type Observed<T> = { readonly value: T } | { readonly error: string }
 export type ObservedByName<T> = ReadonlyMap<string, Observed<T>>
 
-/** The facts that are all objects of a kind. */
-export const LISTED_KINDS = {
-  machines: kinds.Machine,
-  subnets: kinds.Subnet,
-  units: kinds.Unit,
-  pods: kinds.Pod,
-  deployments: kinds.Deployment,
-  statefulSets: kinds.StatefulSet,
-  daemonSets: kinds.DaemonSet,
-  services: kinds.Service,
-  ingressClasses: IngressClass,
-  autoscalers: HorizontalPodAutoscaler,
-  budgets: kinds.PodDisruptionBudget,
-  volumes: kinds.PersistentVolume,
-  claims: kinds.PersistentVolumeClaim,
-  repositories: kinds.BackupRepository,
-  backupPolicies: kinds.BackupPolicy,
-  backups: kinds.VolumeBackup,
-  copies: kinds.DataCopy,
-  restoreTests: kinds.RestoreTest,
-  namespaces: kinds.Namespace,
-  networkPolicies: kinds.NetworkPolicy,
-  clusterRoles: kinds.ClusterRole,
-  clusterRoleBindings: kinds.ClusterRoleBinding,
-  roleBindings: kinds.RoleBinding,
-  updatePolicies: kinds.UpdatePolicy,
-  receivers: NotificationReceiver,
+const AUTOSCALERS: resources.ResourceType<ObjectOf<typeof HorizontalPodAutoscaler>> = {
+  group: 'autoscaling',
+  version: 'v2',
+  versions: ['v2'],
+  kind: 'HorizontalPodAutoscaler',
+  plural: 'horizontalpodautoscalers',
+  singular: 'horizontalpodautoscaler',
+  shortNames: ['hpa'],
+  categories: [],
+  namespaced: true,
 }
 
-type Lists = { readonly [Name in keyof typeof LISTED_KINDS]: readonly ObjectOf<(typeof LISTED_KINDS)[Name]>[] }
+/** The facts that are all objects of a kind. */
+export const LISTED_KINDS = {
+  machines: resources.MACHINES,
+  subnets: resources.SUBNETS,
+  units: resources.UNITS,
+  pods: resources.PODS,
+  deployments: resources.DEPLOYMENTS,
+  statefulSets: resources.STATEFUL_SETS,
+  daemonSets: resources.DAEMON_SETS,
+  services: resources.SERVICES,
+  ingressClasses: resources.INGRESS_CLASSES,
+  autoscalers: AUTOSCALERS,
+  budgets: resources.DISRUPTION_BUDGETS,
+  volumes: resources.VOLUMES,
+  claims: resources.CLAIMS,
+  repositories: resources.BACKUP_REPOSITORIES,
+  backupPolicies: resources.BACKUP_POLICIES,
+  backups: resources.VOLUME_BACKUPS,
+  copies: resources.DATA_COPIES,
+  restoreTests: resources.RESTORE_TESTS,
+  namespaces: resources.NAMESPACES,
+  networkPolicies: resources.NETWORK_POLICIES,
+  clusterRoles: resources.CLUSTER_ROLES,
+  clusterRoleBindings: resources.CLUSTER_ROLE_BINDINGS,
+  roleBindings: resources.ROLE_BINDINGS,
+  updatePolicies: resources.UPDATE_POLICIES,
+  receivers: resources.RECEIVERS,
+}
+
+type Lists = {
+  readonly [Name in keyof typeof LISTED_KINDS]: readonly resources.ObjectOfType<(typeof LISTED_KINDS)[Name]>[]
+}
 
 export interface Site {
   readonly addresses: readonly string[]

@@ -1,23 +1,28 @@
 /** Reads the facts. Changes nothing, and a fact that cannot be read does not affect the others. */
 import { lookup } from 'node:dns/promises'
-import { DNSName } from '../../crds/dns/dns-name.ts'
-import { Lease, Machine, Secret } from '../../crds/index.ts'
-import type { Kind, ObjectOf } from '../../crds/kind/kind.ts'
-import { Ingress } from '../../crds/kubernetes/network.ts'
+import type { Secret } from '../../crds/index.ts'
 import { RECEIVER_SECRET_TYPE } from '../../crds/notification/receiver.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
-import type { ListOptions } from '../../lib/client/client.ts'
-import { typedClient } from '../../lib/client/typed-client.ts'
+import {
+  DNS_NAMES,
+  INGRESSES,
+  LEASES,
+  MACHINES,
+  type ObjectOfType,
+  type ResourceType,
+  SECRETS,
+} from '../../lib/client/resources.ts'
 import { readTokenSecret, TOKEN_TYPE } from '../../lib/domain/access/bootstrap-token.ts'
 import { CONTROL_PLANE } from '../../lib/domain/diagnosis/report.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
-import { MEMBERS_PATH, type MemberReport } from '../../lib/domain/server-api/control-plane.ts'
-import { SIMULATION_PATH, type SimulationReport } from '../../lib/domain/workloads/simulation.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { listTimeoutMs } from '../cli/client/api.ts'
 import { assess } from '../cli/client/diagnosis.ts'
 import { requireSupportedServer } from '../cli/client/fleet-info.ts'
+import { callRoute, listObjects, type Route, type Selection } from '../cli/client/objects.ts'
+import { ETCD_MEMBERS, SIMULATION } from '../cli/client/routes.ts'
 import type { Session } from '../cli/client/session.ts'
 import { isDenialStored } from '../cli/etcd-v2/legacy-clients.ts'
 import type { RunScript } from '../install/live-restore/enable.ts'
@@ -37,6 +42,7 @@ import { findMaintainedName } from './maintained-names.ts'
 type ListName = keyof typeof LISTED_KINDS
 type Readers = { readonly [Name in Exclude<FactName, ListName>]: (session: Session) => Promise<Facts[Name]> }
 
+const API_VERSIONS: Route<unknown> = { method: 'GET', path: '/api' }
 const CONCURRENCY = 8
 const INSPECTION_TIMEOUT_MS = 30_000
 
@@ -46,22 +52,19 @@ const READERS: Readers = {
   dockerDaemons: (session) => inspectMachines(session, inspectRunningDocker),
   sites: resolveSites,
   async announcedServers(session) {
-    const leases = await list(session, Lease, { namespace: 'kube-system' })
+    const leases = await listLive(session, LEASES, { namespace: 'kube-system' })
     return leases.filter(({ metadata }) => metadata.name.startsWith('flotilla-server-')).length
   },
   async etcdMembers({ api, signal }) {
-    const response = await api.request('GET', MEMBERS_PATH, { signal }).catch(ignoreApiError(404))
-    return response && (response.value as { members: MemberReport[] }).members
+    const report = await callRoute(api, ETCD_MEMBERS, { signal }).catch(ignoreApiError(404))
+    return report?.members
   },
   async clocks(session) {
     const [assessment] = await assess(session, [{ kind: CONTROL_PLANE, name: 'clocks' }])
     if (assessment === undefined) throw new Error('the server returned no assessment')
     return assessment
   },
-  async machineLosses({ api, signal }) {
-    const { value } = await api.request('POST', SIMULATION_PATH, { body: { scenario: 'each' }, signal })
-    return value as SimulationReport
-  },
+  machineLosses: ({ api, signal }) => callRoute(api, SIMULATION, { body: { scenario: 'each' }, signal }),
   legacyClients: async (session) => ({ isDenied: await isDenialStored(session) }),
   async joinTokens(session) {
     const secrets = await listSystemSecrets(session, TOKEN_TYPE)
@@ -76,10 +79,10 @@ const READERS: Readers = {
 /** Rejects if no server is reachable, or if it rejects the kubeconfig. */
 export async function observe(session: Session, names: readonly FactName[]): Promise<Observations> {
   const { api, signal } = session
-  await api.request('GET', '/api', { signal })
+  await callRoute(api, API_VERSIONS, { signal })
   await requireSupportedServer(session)
   const read = (name: FactName): Promise<unknown> =>
-    isListName(name) ? list<Kind>(session, LISTED_KINDS[name]) : READERS[name](session)
+    isListName(name) ? listLive<ResourceType>(session, LISTED_KINDS[name]) : READERS[name](session)
   return Object.fromEntries(await observeEach(names, read, signal))
 }
 
@@ -106,24 +109,25 @@ async function observeEach<Name extends string, T>(
   return new Map(entries.sort(([a], [b]) => a.localeCompare(b)))
 }
 
-async function list<K extends Kind>(
+/** Omits the objects that are being deleted. */
+async function listLive<R extends ResourceType>(
   { api, signal }: Session,
-  kind: K,
-  options: ListOptions = {},
-): Promise<readonly ObjectOf<K>[]> {
-  const { items } = await typedClient(api).list(kind, { ...options, signal })
+  type: R,
+  selection: Selection = {},
+): Promise<readonly ObjectOfType<R>[]> {
+  const { items } = await listObjects(api, type, { ...selection, timeoutMs: listTimeoutMs(), signal })
   return items.filter(({ metadata }) => metadata.deletionTimestamp === undefined)
 }
 
 function listSystemSecrets(session: Session, type: string): Promise<readonly Secret[]> {
-  return list(session, Secret, { namespace: 'kube-system', fieldSelector: `type=${type}` })
+  return listLive(session, SECRETS, { namespace: 'kube-system', fieldSelector: `type=${type}` })
 }
 
 async function inspectMachines<T>(
   session: Session,
   inspect: (run: RunScript) => Promise<T>,
 ): Promise<ObservedByName<T>> {
-  const machines = new Map((await list(session, Machine)).map((machine) => [machine.metadata.name, machine]))
+  const machines = new Map((await listLive(session, MACHINES)).map((machine) => [machine.metadata.name, machine]))
   if (machines.size === 0) throw new Error('the fleet has no machines')
   const read = async (name: string): Promise<T> => {
     if (!isMachineReady(machines.get(name))) throw new Error('the machine is not ready')
@@ -145,10 +149,10 @@ function explainLookupFailure(cause: NodeJS.ErrnoException, isMaintained: boolea
 
 /** The system's resolver applies its own timeout. */
 async function resolveSites(session: Session): Promise<Facts['sites']> {
-  const rules = (await list(session, Ingress)).flatMap(({ spec }) => spec?.rules ?? [])
+  const rules = (await listLive(session, INGRESSES)).flatMap(({ spec }) => spec?.rules ?? [])
   const names = rules.flatMap(({ host }) => (host && !host.startsWith('*') ? host : []))
   // A server that does not have the kind maintains no names.
-  const maintained = (await list(session, DNSName).catch(ignoreApiError(404))) ?? []
+  const maintained = (await listLive(session, DNS_NAMES).catch(ignoreApiError(404))) ?? []
   const resolve = async (name: string): Promise<Site> => {
     const isMaintained = maintained.some(({ metadata, status }) => metadata.name === name && status?.addresses?.length)
     const found = await lookup(name, { all: true }).catch((error) => explainLookupFailure(error, isMaintained))

@@ -1,12 +1,11 @@
 /** `flotilla ca`: online CA rotation. */
-import { setTimeout as delay } from 'node:timers/promises'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import { Secret } from '../../../crds/kubernetes/index.ts'
-import { Machine } from '../../../crds/machine/machine.ts'
-import { ignoreApiError, isApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
+import type { Secret } from '../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { ignoreApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
 import { retryOnConflict } from '../../../lib/client/conflicts.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import { MACHINES, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
 import {
   buildCaRotationSecret,
   CA_ROTATION_NAMESPACE,
@@ -20,8 +19,10 @@ import {
   readCaRotation,
   usesNewCa,
 } from '../../../lib/domain/access/ca-rotation.ts'
-import { noteIfInterrupted } from '../client/continuation.ts'
+import { listTimeoutMs } from '../client/api.ts'
 import { hasFeature } from '../client/fleet-info.ts'
+import { follow } from '../client/follow.ts'
+import { createObject, listObjects, readObjectIfExists, updateObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
@@ -33,10 +34,7 @@ import {
   readRotationServers,
 } from './rotation-servers.ts'
 
-const ROTATION_PATH = `/api/v1/namespaces/${CA_ROTATION_NAMESPACE}/secrets/${CA_ROTATION_SECRET}`
-const POLL_INTERVAL_MS = 200
 const REPORT_INTERVAL_MS = 5_000
-const MAX_SILENCE_MS = 30_000
 const MAX_UPDATE_ATTEMPTS = 10
 const LOST_SERVER_REMEDY =
   'a server that is down blocks the rotation: "flotilla etcd status" lists it. Start it or, if it is lost, run "flotilla machine remove NAME --force"'
@@ -57,17 +55,17 @@ const timeoutMsOf = ({ timeout = '0' }: WaitOptions): number => parseTimeoutMs(t
 export async function rotateCa(session: Session, options: WaitOptions): Promise<void> {
   const { api, out, signal } = session
   const timeoutMs = timeoutMsOf(options)
-  const previous = await secretOf(session)
+  const previous = await readRotationSecret(session)
   if (previous && hasReachedStage(readCaRotation(previous).stage, 'serving'))
     throw new Error('the previous CA rotation is still finishing; retry when "flotilla ca status" shows none')
   const secret = buildCaRotationSecret(NEW_CA_ROTATION)
-  await typedClient(api).create(Secret, secret, { signal }).catch(ignoreApiError(409))
-  const replacement = await waitForRotation(session, isSigningEverywhere, timeoutMs)
-  if (typeof replacement === 'string') return reportEnd(session, replacement)
+  await createObject<ResourceType>(api, SECRETS, secret, { signal }).catch(ignoreApiError(409))
+  const rotation = await waitForRotation(session, isSigningEverywhere, timeoutMs)
+  if (typeof rotation === 'string') return reportEnd(session, rotation)
   // Saves the new CA in a kubeconfig with a token. If this fails, the next command does it.
   await api.refreshServers().catch(() => undefined)
   await out.line(
-    `CA ${replacement.authorities[0]} now signs certificates; the old CA is trusted until "flotilla ca finish"`,
+    `CA ${rotation.authorities[0]} now signs certificates; the old CA is trusted until "flotilla ca finish"`,
   )
   out.note('machines renew their certificates automatically; check with: flotilla ca status')
   out.note(KUBECONFIG_STEPS)
@@ -100,33 +98,33 @@ async function reportEnd({ out }: Session, end: RotationEnd): Promise<void> {
 
 /** Does nothing if the rotation is already in that stage or a later one. Returns the state that it found. */
 async function advanceToServing(session: Session, force: boolean): Promise<CaRotation> {
-  const secret = await secretOf(session)
+  const secret = await readRotationSecret(session)
   if (secret === undefined) throw new Error('no CA rotation is in progress; start one with: flotilla ca rotate')
-  const replacement = readCaRotation(secret)
-  if (!hasReachedStage(replacement.stage, 'signing')) {
-    const servers = await readRotationServers(session, replacement)
+  const rotation = readCaRotation(secret)
+  if (!hasReachedStage(rotation.stage, 'signing')) {
+    const servers = await readRotationServers(session, rotation)
     const cause = `not all servers trust the new CA yet: waiting for ${formatLagging(servers)}`
     throw new Error([cause, ...findUnreachable(servers).map(describeUnreachable)].join('\n'))
   }
-  if (replacement.stage !== 'signing') return replacement
-  if (!(await hasFeature(session, 'AccessRevocation'))) await checkForOlderServer(session, replacement, force)
+  if (rotation.stage !== 'signing') return rotation
+  if (!(await hasFeature(session, 'AccessRevocation'))) await checkForOlderServer(session, rotation, force)
   const annotations = { ...secret.metadata.annotations, [FORCE_FINISH_ANNOTATION]: String(force) }
-  const data = encodeCaRotation({ ...replacement, stage: 'serving' })
-  const body = { ...secret, metadata: { ...secret.metadata, annotations }, data }
-  await session.api.request('PUT', ROTATION_PATH, { body, signal: session.signal })
-  return replacement
+  const data = encodeCaRotation({ ...rotation, stage: 'serving' })
+  const advanced = { ...secret, metadata: { ...secret.metadata, annotations }, data }
+  await updateObject(session.api, SECRETS, advanced, { signal: session.signal })
+  return rotation
 }
 
 /** A server of release 0.4.0 has no admission rule for rotations. */
 async function checkForOlderServer(session: Session, rotation: CaRotation, force: boolean): Promise<void> {
-  const lockout = force ? undefined : describeLockout(await machinesOf(session), rotation)
+  const lockout = force ? undefined : describeLockout(await listMachines(session), rotation)
   if (lockout) throw new Error(lockout)
   session.out.note('warning: the tokens in "flotilla user list" and "flotilla token list" stay valid')
 }
 
 export async function caRotationStatus(session: Session, { output }: OutputOptions): Promise<void> {
   const { out } = session
-  const secret = await secretOf(session)
+  const secret = await readRotationSecret(session)
   const progress = secret && (await readProgress(session, readCaRotation(secret)))
   if (output === 'json') return out.json(progress ?? { inProgress: false, servers: [], machines: [], users: [] })
   if (progress === undefined) return out.line('no CA rotation is in progress')
@@ -141,13 +139,13 @@ export async function caRotationStatus(session: Session, { output }: OutputOptio
   ]
   const columns = ['who', 'authority'].map((name) => ({ name }))
   await out.write(tablePrinter(columns, { paint: out.paint }).print(rows.map((cells) => ({ cells }))))
-  out.note(NEXT[stage])
+  out.note(NEXT_STEPS[stage])
   for (const name of findUnreachable(servers)) out.note(describeUnreachable(name))
 }
 
 async function readProgress(session: Session, rotation: CaRotation) {
   const { stage, clients } = rotation
-  const machines = await machinesOf(session)
+  const machines = await listMachines(session)
   // Machines and system components renew their own certificates.
   const users = Object.entries(clients).filter(([name]) => !name.includes(':'))
   return {
@@ -159,7 +157,7 @@ async function readProgress(session: Session, rotation: CaRotation) {
   }
 }
 
-const NEXT: Readonly<Record<CaRotation['stage'], string>> = {
+const NEXT_STEPS: Readonly<Record<CaRotation['stage'], string>> = {
   wanted: 'the new CA is being created',
   trusted: 'the new CA starts signing once every server trusts it',
   signing: `both CAs are trusted; ${KUBECONFIG_STEPS}\nthen run: flotilla ca finish`,
@@ -167,48 +165,52 @@ const NEXT: Readonly<Record<CaRotation['stage'], string>> = {
   alone: 'the old CA is dropped once every server has switched',
 }
 
-async function secretOf({ api, signal }: Session): Promise<Secret | undefined> {
-  const options = { namespace: CA_ROTATION_NAMESPACE, signal }
-  return typedClient(api).get(Secret, CA_ROTATION_SECRET, options).catch(ignoreApiError(404))
+async function readRotationSecret({ api, signal }: Session): Promise<Secret | undefined> {
+  return await readObjectIfExists(api, SECRETS, CA_ROTATION_SECRET, { namespace: CA_ROTATION_NAMESPACE, signal })
 }
 
-async function machinesOf({ api, signal }: Session): Promise<readonly Machine[]> {
-  const { items } = await typedClient(api).list(Machine, { signal })
+async function listMachines({ api, signal }: Session): Promise<readonly Machine[]> {
+  const { items } = await listObjects(api, MACHINES, { timeoutMs: listTimeoutMs(), signal })
   return items
 }
 
 const isSigningEverywhere = ({ stage, servers }: CaRotation): boolean =>
   [stage, ...Object.values(servers)].every((reached) => hasReachedStage(reached, 'signing'))
 
-/** Polls until `condition` holds or the rotation ends. Tolerates outages, because etcd restarts during a rotation. */
+/** Waits until `condition` holds or the rotation ends. */
 async function waitForRotation(
   session: Session,
   condition: (rotation: CaRotation) => boolean,
   timeoutMs: number,
 ): Promise<CaRotation | RotationEnd> {
-  const startedMs = performance.now()
-  let [reportAtMs, respondedMs] = [startedMs + REPORT_INTERVAL_MS, startedMs]
   const reportWait = createWaitReporter(session)
-  const onError = noteIfInterrupted(session, { subject: 'the rotation', follow: 'flotilla ca status' })
-  for (;;) {
-    const state = await secretOf(session).then(
-      (secret) => (secret ? readCaRotation(secret) : ('complete' as const)),
-      (error: unknown) => {
-        if (isAuthenticationFailure(error)) return 'rejected' as const
-        if (performance.now() - respondedMs > MAX_SILENCE_MS || isApiError(error, 403)) throw error
-        return undefined
-      },
-    )
-    if (typeof state === 'string' || (state && condition(state))) return state
-    if (state) respondedMs = performance.now()
-    if (state && performance.now() - startedMs > timeoutMs) {
+  let nextReportMs = REPORT_INTERVAL_MS
+  return await follow<CaRotation | RotationEnd, CaRotation | RotationEnd>(session, {
+    subject: 'the rotation',
+    read: () => readRotationState(session),
+    check: async (state, { elapsedMs }) => {
+      if (typeof state === 'string' || condition(state)) return state
+      if (elapsedMs < nextReportMs) return undefined
+      nextReportMs = elapsedMs + REPORT_INTERVAL_MS
+      await reportWait(state)
+      return undefined
+    },
+    timeoutMs,
+    onTimeout: async (state) => {
+      if (typeof state === 'string') return state
       const lagging = formatLagging(await readRotationServers(session, state))
       throw new Error(`timed out waiting for ${lagging}; ${LOST_SERVER_REMEDY}. Then repeat this command`)
-    }
-    if (state && performance.now() > reportAtMs) {
-      await reportWait(state).catch(onError)
-      reportAtMs = performance.now() + REPORT_INTERVAL_MS
-    }
-    await delay(POLL_INTERVAL_MS, undefined, { signal: session.signal }).catch(onError)
+    },
+    continuation: { follow: 'flotilla ca status' },
+  })
+}
+
+async function readRotationState(session: Session): Promise<CaRotation | RotationEnd> {
+  try {
+    const secret = await readRotationSecret(session)
+    return secret ? readCaRotation(secret) : 'complete'
+  } catch (error) {
+    if (isAuthenticationFailure(error)) return 'rejected'
+    throw error
   }
 }

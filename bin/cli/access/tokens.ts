@@ -6,6 +6,7 @@ import { humanDuration } from '../../../crds/kind/age.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
+import { ENDPOINT_SLICES, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
 import { formatServerUrl } from '../../../lib/client/server-addresses.ts'
 import {
   hasExpired,
@@ -20,9 +21,10 @@ import {
   tokenSecretName,
 } from '../../../lib/domain/access/bootstrap-token.ts'
 import { formatJoinCommand, formatJoinUrl } from '../../../lib/domain/join/credentials.ts'
-import { CONTROL_PLANE_PATH } from '../../../lib/domain/server-api/control-plane.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
+import { callRoute, createObject, deleteObject, listObjects } from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
+import { ETCD_MEMBERS } from '../client/routes.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
@@ -35,19 +37,17 @@ export interface TokenOptions {
   readonly description?: string
 }
 
-export const TOKEN_SECRETS = `/api/v1/namespaces/${TOKEN_NAMESPACE}/secrets`
-const SLICES = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices'
 /** Every server registers in this Service, whatever its store. */
-const OUR_SLICES = 'kubernetes.io/service-name=kubernetes'
+const SERVER_SLICES_SELECTOR = 'kubernetes.io/service-name=kubernetes'
 const LOOPBACK = /^(?:127\.|::1$|localhost$)/
 
 /** Creates a token and prints the join command. */
 export async function createToken(session: Session, options: TokenOptions): Promise<void> {
   const { api, out, signal } = session
   const ttlMs = parseDurationMs(options.ttl)
-  const uses = usesIn(options.uses)
+  const uses = parseUses(options.uses)
   const parts = newToken()
-  const body = tokenSecret(parts, {
+  const secret = tokenSecret(parts, {
     expiresAt: ttlMs === 0 ? undefined : new Date(Date.now() + ttlMs),
     uses,
     groups: [options.server ? SERVER_BOOTSTRAPPERS_GROUP : MACHINE_BOOTSTRAPPERS_GROUP],
@@ -58,7 +58,7 @@ export async function createToken(session: Session, options: TokenOptions): Prom
     await reachableServer(session),
     keyHash(new X509Certificate(requireCaCertificate(session)).publicKey),
   ]
-  await api.request('POST', TOKEN_SECRETS, { body, signal })
+  await createObject<ResourceType>(api, SECRETS, secret, { signal })
   const token = `${parts.id}.${parts.secret}`
   const invitation = { server: new URL(server), token, caHash, asServer: options.server === true }
   await out.line(options.url ? formatJoinUrl(invitation) : formatJoinCommand(invitation))
@@ -69,7 +69,7 @@ export async function createToken(session: Session, options: TokenOptions): Prom
 }
 
 async function requireManagedEtcd({ api, signal }: Session): Promise<void> {
-  await api.request('GET', `${CONTROL_PLANE_PATH}/members`, { signal }).catch((error: unknown) => {
+  await callRoute(api, ETCD_MEMBERS, { signal }).catch((error: unknown) => {
     if (!isApiError(error, 404)) throw error
     throw new Error(
       'servers cannot join this one, because it runs no managed etcd. To migrate an embedded store: stop the server, flotilla backup FILE, flotilla restore FILE --store etcd --cluster-init, and start it with --store etcd --cluster-init',
@@ -78,7 +78,7 @@ async function requireManagedEtcd({ api, signal }: Session): Promise<void> {
   })
 }
 
-function usesIn(text: string | undefined): number | undefined {
+function parseUses(text: string | undefined): number | undefined {
   if (text === undefined) return undefined
   const uses = Number(text)
   if (!Number.isInteger(uses) || uses < 1) throw new Error(`--uses ${text}: expected a whole number, at least 1`)
@@ -91,15 +91,11 @@ export function requireCaCertificate({ api }: Session): string {
   throw new Error("the kubeconfig has no CA certificate: use the one in the server's data directory")
 }
 
-interface Slice {
-  readonly endpoints?: readonly { readonly addresses?: readonly string[] }[]
-  readonly ports?: readonly { readonly port?: number }[]
-}
-
 /** An advertised server address that other hosts can reach. Warns if there is only loopback. */
 export async function reachableServer({ api, out, signal }: Session): Promise<string> {
-  const { value } = await api.request('GET', SLICES, { query: { labelSelector: OUR_SLICES }, signal })
-  const urls = ((value as { items?: readonly Slice[] }).items ?? []).flatMap(({ endpoints = [], ports = [] }) =>
+  const selection = { namespace: 'default', labelSelector: SERVER_SLICES_SELECTOR, signal }
+  const slices = await listObjects(api, ENDPOINT_SLICES, selection)
+  const urls = slices.items.flatMap(({ endpoints = [], ports = [] }) =>
     endpoints.flatMap(({ addresses = [] }) => addresses.map((host) => ({ host, port: ports[0]?.port ?? 6443 }))),
   )
   const own = Object.values(networkInterfaces()).flatMap((infos = []) => infos.map(({ address }) => address))
@@ -119,8 +115,8 @@ export function tokenPermissions(...verbs: readonly string[]): Permission[] {
 }
 
 export async function listTokenSecrets({ api, signal }: Session, type: string): Promise<readonly ApiObject[]> {
-  const { value } = await api.request('GET', TOKEN_SECRETS, { query: { fieldSelector: `type=${type}` }, signal })
-  return (value as { items?: readonly ApiObject[] }).items ?? []
+  const selection = { namespace: TOKEN_NAMESPACE, fieldSelector: `type=${type}`, signal }
+  return (await listObjects(api, SECRETS, selection)).items
 }
 
 async function readTokens(session: Session): Promise<StoredToken[]> {
@@ -169,11 +165,9 @@ function cellsOf(token: StoredToken): string[] {
 /** Takes an id or a whole token. */
 export async function deleteToken({ api, out, signal }: Session, token: string): Promise<void> {
   const [id = ''] = token.split('.')
-  await api
-    .request('DELETE', `${TOKEN_SECRETS}/${encodeURIComponent(tokenSecretName(id))}`, { signal })
-    .catch((error) => {
-      throw isApiError(error, 404) ? new Error(`there is no token ${id}`) : error
-    })
+  await deleteObject(api, SECRETS, tokenSecretName(id), { namespace: TOKEN_NAMESPACE, signal }).catch((error) => {
+    throw isApiError(error, 404) ? new Error(`there is no token ${id}`) : error
+  })
   await out.line(`token ${id} deleted`)
 }
 

@@ -1,9 +1,9 @@
 /** Lists, issues and revokes the tokens of users. */
 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { waitFor } from '../../../lib/async/wait-for.ts'
 import { ignoreApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
 import { withServerContexts } from '../../../lib/client/server-contexts.ts'
 import { TOKEN_NAMESPACE } from '../../../lib/domain/access/bootstrap-token.ts'
 import {
@@ -17,8 +17,10 @@ import {
 import { bundleExpiryMs } from '../../../lib/pki/expiry.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import { hasFeature } from '../client/fleet-info.ts'
+import { follow } from '../client/follow.ts'
+import { createObject, deleteObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { listTokenSecrets, reachableServer, requireCaCertificate, TOKEN_SECRETS } from './tokens.ts'
+import { listTokenSecrets, reachableServer, requireCaCertificate } from './tokens.ts'
 
 export interface UserToken {
   readonly user: string
@@ -28,7 +30,6 @@ export interface UserToken {
 /** Creates a token, and returns a kubeconfig with it. */
 type Issuer = (user: string, namespace: string | undefined) => Promise<string>
 
-const POLL_INTERVAL_MS = 100
 const REVOCATION_TIMEOUT_MS = 60_000
 
 /** Includes those whose revocation is in progress. */
@@ -55,15 +56,15 @@ export async function prepareIssuer(session: Session): Promise<Issuer> {
   return async (user, namespace) => {
     const token = newUserToken()
     const secret = userTokenSecret(token, user, TOKEN_NAMESPACE)
-    const body = { ...secret, metadata: { ...secret.metadata, annotations } }
-    await api.request('POST', TOKEN_SECRETS, { body, signal })
+    const annotated = { ...secret, metadata: { ...secret.metadata, annotations } }
+    await createObject<ResourceType>(api, SECRETS, annotated, { signal })
     const content = { server, caCertificate, user, namespace, tlsServerName: 'flotilla' }
     const kubeconfig = renderKubeconfig({ ...content, token: `${token.id}.${token.secret}` })
     return fleet ? withServerContexts(kubeconfig, { fleet }) : kubeconfig
   }
 }
 
-/** Deletes the tokens in order, and prints the server's account of what ends with them and what does not. */
+/** Deletes the tokens in order, and waits for their revocation. The server's warnings list what else is revoked. */
 export async function revokeTokens(session: Session, tokens: readonly UserToken[]): Promise<void> {
   const { api, out, signal } = session
   if (!(await hasFeature(session, 'AccessRevocation')))
@@ -71,7 +72,7 @@ export async function revokeTokens(session: Session, tokens: readonly UserToken[
       'warning: the server is too old to revoke ServiceAccount tokens, join tokens or additional bindings with a kubeconfig; review them',
     )
   for (const { metadata } of tokens) {
-    await api.request('DELETE', `${TOKEN_SECRETS}/${metadata.name}`, { signal }).catch(ignoreApiError(404))
+    await deleteObject(api, SECRETS, metadata.name, { namespace: TOKEN_NAMESPACE, signal }).catch(ignoreApiError(404))
   }
   await waitForRevocation(session, tokens).catch((error: unknown) => {
     if (!isAuthenticationFailure(error)) throw error
@@ -83,10 +84,14 @@ export async function waitForRevocation(session: Session, tokens: readonly UserT
   const names = new Set(tokens.map(({ metadata }) => metadata.name))
   const isPending = ({ metadata: { name, finalizers = [] } }: UserToken): boolean =>
     names.has(name) && finalizers.includes(REVOCATION_FINALIZER)
-  await waitFor(async () => ((await listUserTokens(session)).some(isPending) ? undefined : true), {
-    what: 'the token is revoked, but the server is still removing its bindings and join tokens',
+  await follow(session, {
+    subject: 'the revocation',
+    read: () => listUserTokens(session),
+    check: (remaining) => (remaining.some(isPending) ? undefined : true),
     timeoutMs: REVOCATION_TIMEOUT_MS,
-    everyMs: POLL_INTERVAL_MS,
-    signal: session.signal,
+    onTimeout: () => {
+      const state = 'the token is revoked, but the server is still removing its bindings and join tokens'
+      throw new Error(`${state}: timed out after ${REVOCATION_TIMEOUT_MS} ms`)
+    },
   })
 }

@@ -2,22 +2,29 @@
 
 import { mkdir } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { ClusterRoleBinding, RoleBinding } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import {
+  CLUSTER_ROLE_BINDINGS,
+  CLUSTER_ROLES,
+  NAMESPACES,
+  type ResourceType,
+  ROLE_BINDINGS,
+} from '../../../lib/client/resources.ts'
 import { isUserName, userBindingName } from '../../../lib/domain/access/user-token.ts'
 import { RBAC_GROUP } from '../../../lib/domain/rbac/policy.ts'
 import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { hasFeature } from '../client/fleet-info.ts'
-import { type Permission, readOwnIdentity, requirePermissions } from '../client/permissions.ts'
+import { createObject, deleteObject, listObjects, readObject } from '../client/objects.ts'
+import { type Permission, permissionFor, readOwnIdentity, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { tokenPermissions } from './tokens.ts'
 import { isValid, listUserTokens, prepareIssuer, revokeTokens, waitForRevocation } from './user-tokens.ts'
 
-const RBAC = `/apis/${RBAC_GROUP}/v1`
-const BINDING_RESOURCES = ['clusterrolebindings', 'rolebindings']
+const BINDING_TYPES = [CLUSTER_ROLE_BINDINGS, ROLE_BINDINGS] as const
 const USER_LABEL = 'flotilla.dev/user'
 const NO_USERS = 'there are no users: create one with flotilla user create NAME --role edit'
 
@@ -27,17 +34,14 @@ interface Grant {
   readonly namespace?: string | undefined
 }
 
-interface Binding extends ApiObject {
-  readonly roleRef: { readonly name: string }
-}
+type Binding = ClusterRoleBinding | RoleBinding
 
 /** Creates a user with the grant and prints their kubeconfig. */
 export async function createUser(session: Session, name: string, grant: Grant): Promise<void> {
   const { api, out, signal } = session
   const { role, namespace } = grant
   if (!isUserName(name)) throw new Error(`"${name}" is not a valid user name: use letters, digits, and . _ @ + -`)
-  const resource = namespace === undefined ? 'clusterrolebindings' : 'rolebindings'
-  const binding = { verb: 'create', group: RBAC_GROUP, resource, namespace }
+  const binding = permissionFor('create', chooseBindingType(namespace), { namespace })
   await requirePermissions(session, [...tokenPermissions('list', 'create'), ...bindingPermissions('list'), binding])
   const tokens = (await listUserTokens(session)).filter(({ user }) => user === name)
   if (tokens.some(isValid))
@@ -47,7 +51,7 @@ export async function createUser(session: Session, name: string, grant: Grant): 
     )
   // An unfinished removal would also delete the new binding.
   if (tokens.length > 0) await waitForRevocation(session, tokens)
-  await api.request('GET', `${RBAC}/clusterroles/${encodeURIComponent(role)}`, { signal }).catch((error) => {
+  await readObject(api, CLUSTER_ROLES, role, { signal }).catch((error) => {
     throw isApiError(error, 404) ? new Error(`there is no role ${role}: see kubectl get clusterroles`) : error
   })
   if (namespace !== undefined) await checkNamespace(session, namespace)
@@ -64,7 +68,7 @@ async function checkNamespace(session: Session, namespace: string): Promise<void
   // An unset shell variable must not widen the grant.
   if (namespace === '')
     throw new Error('--namespace is empty: name a namespace, or omit the option for the whole fleet')
-  await api.request('GET', `/api/v1/namespaces/${encodeURIComponent(namespace)}`, { signal }).catch((error) => {
+  await readObject(api, NAMESPACES, namespace, { signal }).catch((error) => {
     if (!isApiError(error, 404)) throw error
     throw new Error(`there is no namespace ${namespace}: create it with kubectl create namespace ${namespace}`)
   })
@@ -75,39 +79,37 @@ async function checkNamespace(session: Session, namespace: string): Promise<void
 }
 
 function bindingPermissions(verb: string): Permission[] {
-  return BINDING_RESOURCES.map((resource) => ({ verb, group: RBAC_GROUP, resource }))
+  return BINDING_TYPES.map((type) => permissionFor(verb, type))
 }
 
-function bindingsPath(namespace: string | undefined): string {
-  return namespace === undefined ? `${RBAC}/clusterrolebindings` : `${RBAC}/namespaces/${namespace}/rolebindings`
+function chooseBindingType(namespace: string | undefined): ResourceType<Binding> {
+  return namespace === undefined ? CLUSTER_ROLE_BINDINGS : ROLE_BINDINGS
 }
 
 async function bind(session: Session, name: string, { role, namespace }: Grant): Promise<void> {
-  const body = {
-    apiVersion: `${RBAC_GROUP}/v1`,
-    kind: namespace === undefined ? 'ClusterRoleBinding' : 'RoleBinding',
+  const { api, signal } = session
+  const binding = {
     metadata: { name: userBindingName(name), labels: { [USER_LABEL]: 'true' } },
     roleRef: { apiGroup: RBAC_GROUP, kind: 'ClusterRole', name: role },
     subjects: [{ apiGroup: RBAC_GROUP, kind: 'User', name }],
   }
   await unbind(session, name) // an interrupted create may have left a binding
-  await session.api.request('POST', bindingsPath(namespace), { body, signal: session.signal })
+  await createObject(api, chooseBindingType(namespace), binding, { namespace, signal })
 }
 
-async function unbind(session: Session, name: string): Promise<void> {
-  for (const { metadata } of bindingsOf(await listBindings(session), name)) {
-    const path = `${bindingsPath(metadata.namespace)}/${encodeURIComponent(metadata.name)}`
-    await session.api.request('DELETE', path, { signal: session.signal }).catch(ignoreApiError(404))
+async function unbind(session: Session, user: string): Promise<void> {
+  const { api, signal } = session
+  for (const { metadata } of bindingsOf(await listBindings(session), user)) {
+    const { name, namespace } = metadata
+    await deleteObject(api, chooseBindingType(namespace), name, { namespace, signal }).catch(ignoreApiError(404))
   }
 }
 
-/** Those that `user create` wrote. */
+/** Lists the bindings that `user create` wrote. */
 async function listBindings({ api, signal }: Session): Promise<Binding[]> {
-  const query = { labelSelector: `${USER_LABEL}=true` }
-  const responses = await Promise.all(
-    BINDING_RESOURCES.map((resource) => api.request('GET', `${RBAC}/${resource}`, { query, signal })),
-  )
-  return responses.flatMap(({ value }) => (value as { items?: Binding[] }).items ?? [])
+  const selection = { labelSelector: `${USER_LABEL}=true`, signal }
+  const lists = await Promise.all(BINDING_TYPES.map((type) => listObjects(api, type, selection)))
+  return lists.flatMap(({ items }) => items)
 }
 
 function bindingsOf(bindings: readonly Binding[], user: string): Binding[] {

@@ -1,8 +1,7 @@
 /** Reads the server's features and the public facts about the fleet, once per session. */
-import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { CLIENT_CONFIG_PATH } from '../../../lib/client/client-config.ts'
-import { INGRESS_CLASSES, MACHINES, type ResourceType } from '../../../lib/client/resources.ts'
+import { CLIENT_CONFIG_PATH, type ClientConfig } from '../../../lib/client/client-config.ts'
+import { INGRESS_CLASSES, MACHINES, type ObjectOfType, type ResourceType } from '../../../lib/client/resources.ts'
 import type { IngressClass } from '../../../lib/domain/ingress/class.ts'
 import {
   FLEET_INFO_PATH,
@@ -11,13 +10,15 @@ import {
   type ServerFeature,
 } from '../../../lib/domain/server-api/fleet-info.ts'
 import type { Api } from './api.ts'
-import { listObjects } from './objects.ts'
+import { callRoute, listObjects, type Route } from './objects.ts'
 import type { Session } from './session.ts'
 
 type Reader = Pick<Session, 'api' | 'signal'>
 /** A server of version 0.4.0 publishes no facts. */
 type PublishedInfo = Pick<FleetInfo, 'features'> & Partial<FleetInfo>
 
+const FLEET_INFO: Route<FleetInfo> = { method: 'GET', path: FLEET_INFO_PATH }
+const CLIENT_CONFIG: Route<ClientConfig> = { method: 'GET', path: CLIENT_CONFIG_PATH }
 const VERSION_0_4_0: PublishedInfo = { features: [] }
 const cache = new WeakMap<Api, PublishedInfo>()
 
@@ -28,8 +29,8 @@ export async function readFleetInfo({ api, signal }: Reader): Promise<PublishedI
   const cached = cache.get(api)
   if (cached !== undefined) return cached
   // Only a server without the route returns 403, to users who may not get arbitrary paths.
-  const response = await api.request('GET', FLEET_INFO_PATH, { signal }).catch(ignoreApiError(403, 404))
-  const info = (response?.value as FleetInfo | undefined) ?? VERSION_0_4_0
+  const published = await callRoute(api, FLEET_INFO, { signal }).catch(ignoreApiError(403, 404))
+  const info = published ?? VERSION_0_4_0
   cache.set(api, info)
   return info
 }
@@ -47,8 +48,8 @@ export async function requireFeature(session: Reader, name: ServerFeature): Prom
 export async function requireSupportedServer({ api, signal }: Reader): Promise<void> {
   if ((await readFleetInfo({ api, signal })) !== VERSION_0_4_0) return
   // Neither 0.4.0 nor its predecessors publish fleet info, but since 0.4.0, every user may get this path.
-  const response = await api.request('GET', CLIENT_CONFIG_PATH, { signal }).catch(ignoreApiError(403, 404))
-  if (response === undefined)
+  const config = await callRoute(api, CLIENT_CONFIG, { signal }).catch(ignoreApiError(403, 404))
+  if (config === undefined)
     throw new Error('the server is too old for this command (it is older than 0.4.0); run "flotilla upgrade"')
 }
 
@@ -64,19 +65,22 @@ export async function readMachineInfo(session: Reader): Promise<readonly Machine
   const { machines } = await readFleetInfo(session)
   if (machines !== undefined) return machines
   const { toMachineInfo } = await loadPublicFacts()
-  return (await listUnpublished<Machine>(session, MACHINES)).map(toMachineInfo)
+  return (await listUnpublished(session, MACHINES)).map(toMachineInfo)
 }
 
 export async function readIngressClasses(session: Reader): Promise<readonly IngressClass[]> {
   const { ingressClasses } = await readFleetInfo(session)
   if (ingressClasses !== undefined) return ingressClasses
   const { toPublicClass } = await loadPublicFacts()
-  return (await listUnpublished<IngressClass>(session, INGRESS_CLASSES)).map(toPublicClass)
+  return (await listUnpublished(session, INGRESS_CLASSES)).map(toPublicClass)
 }
 
-async function listUnpublished<T>({ api, signal }: Reader, type: ResourceType): Promise<readonly T[]> {
+async function listUnpublished<R extends ResourceType>(
+  { api, signal }: Reader,
+  type: R,
+): Promise<readonly ObjectOfType<R>[]> {
   try {
-    return (await listObjects(api, type, { signal })).items as T[]
+    return (await listObjects(api, type, { signal })).items
   } catch (cause) {
     if (!isApiError(cause, 403)) throw cause
     const problem = `you may not list ${type.plural}, and the server is too old to publish them`

@@ -4,6 +4,7 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ResourceType } from '../../../lib/client/resources.ts'
 import { findSmallestRole } from '../../../lib/domain/rbac/built-in-roles.ts'
 import type { PolicyRule } from '../../../lib/domain/rbac/policy.ts'
+import { callRoute, type Route } from './objects.ts'
 import type { Session } from './session.ts'
 
 export interface ResourcePermission {
@@ -34,7 +35,14 @@ interface UserInfo {
 type Client = Pick<Session, 'api' | 'signal'>
 
 const CONCURRENCY = 16
-const ACCESS_REVIEWS = '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews'
+const ACCESS_REVIEW: Route<{ readonly status?: { readonly allowed?: boolean } }, object> = {
+  method: 'POST',
+  path: '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews',
+}
+const IDENTITY_REVIEW: Route<{ readonly status: { readonly userInfo: UserInfo } }, object> = {
+  method: 'POST',
+  path: '/apis/authentication.k8s.io/v1/selfsubjectreviews',
+}
 
 export function permissionFor(
   verb: string,
@@ -64,8 +72,8 @@ export async function hasPermission({ api, signal }: Client, permission: Permiss
   const spec = 'path' in permission ? { nonResourceAttributes: permission } : { resourceAttributes: permission }
   const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec }
   try {
-    const { value } = await api.request('POST', ACCESS_REVIEWS, { body, signal })
-    return (value as { status?: { allowed?: boolean } }).status?.allowed === true
+    const { status } = await callRoute(api, ACCESS_REVIEW, { body, signal })
+    return status?.allowed === true
   } catch (error) {
     if (isApiError(error, 403, 404)) return true
     throw error
@@ -74,8 +82,8 @@ export async function hasPermission({ api, signal }: Client, permission: Permiss
 
 export async function readOwnIdentity({ api, signal }: Client): Promise<UserInfo> {
   const body = { apiVersion: 'authentication.k8s.io/v1', kind: 'SelfSubjectReview' }
-  const { value } = await api.request('POST', `/apis/${body.apiVersion}/selfsubjectreviews`, { body, signal })
-  return (value as { status: { userInfo: UserInfo } }).status.userInfo
+  const { status } = await callRoute(api, IDENTITY_REVIEW, { body, signal })
+  return status.userInfo
 }
 
 function describePermission(permission: Permission): string {

@@ -1,14 +1,8 @@
 /** Object references on the command line: `NAME` (a unit), `KIND/NAME` and `KIND/NAMESPACE/NAME`. */
 import { checkUnitName } from '../../../crds/unit/unit-name.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import {
-  discover,
-  knownType,
-  objectPath,
-  type ResourceType,
-  resolveTypes,
-  UNITS,
-} from '../../../lib/client/resources.ts'
+import { discover, knownType, type ResourceType, resolveTypes, UNITS } from '../../../lib/client/resources.ts'
+import { readObject } from './objects.ts'
 import { joinKind, startsWithKind } from './reference-arguments.ts'
 import type { Session } from './session.ts'
 
@@ -41,7 +35,7 @@ export async function resolveKindWord(
   if (namespace) return joinKind(words)
   const { name } = withType(words[0] ?? '', bareType, api.namespace)
   try {
-    await api.request('GET', objectPath(bareType, name), { signal })
+    await readObject(api, bareType, name, { signal })
     return words
   } catch (error) {
     // A user who is limited to a namespace may read neither units nor machines.

@@ -7,7 +7,9 @@ import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import { parseCertificates } from '../../../lib/pki/certificates.ts'
 import { isFleetCa, readCaBundle } from './kubeconfig.ts'
 import { editFile, isEditable, readKubeconfigFile } from './kubeconfig-files.ts'
+import { callRoute, type Route } from './objects.ts'
 
+const RENEWAL: Route<RenewedCertificate> = { method: 'POST', path: RENEWAL_PATH }
 const RENEWAL_TIMEOUT_MS = 10_000
 
 /** The key stays the same. Resolves with false if the certificate cannot be replaced. */
@@ -22,7 +24,7 @@ export async function renewClientCertificate(
   const path = user.certFile || file.path
   if (!(await isEditable(path))) return false
   const options = { timeoutMs: RENEWAL_TIMEOUT_MS }
-  const { certificate } = await transport.request<RenewedCertificate>('POST', RENEWAL_PATH, options)
+  const { certificate } = await callRoute({ request: transport.exchange }, RENEWAL, options)
   if (user.certFile) await editFile(path, () => certificate)
   else {
     await replaceEmbedded(path, user.certData, certificate)

@@ -3,7 +3,7 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { collectionPath, objectPath, type ResourceType } from '../../../lib/client/resources.ts'
 import type { Row, Table } from '../terminal/table.ts'
 import type { Api } from './api.ts'
-import type { ListResponse, Selection } from './objects.ts'
+import { type CallOptions, callRoute, type ListResponse, type Route, type Selection } from './objects.ts'
 
 export interface VersionedTable extends Table {
   readonly resourceVersion: string
@@ -11,10 +11,13 @@ export interface VersionedTable extends Table {
 
 export const TABLE_ACCEPT = 'application/json;as=Table;v=v1;g=meta.k8s.io,application/json'
 
-export async function listTable(api: Api, type: ResourceType, selection: Selection = {}): Promise<VersionedTable> {
-  const path = collectionPath(type, selection.namespace)
-  const { value } = await api.request('GET', path, { ...listCall(selection), accept: TABLE_ACCEPT })
-  return tableOf(value)
+export async function listTable(
+  api: Api,
+  type: ResourceType,
+  { namespace, labelSelector, fieldSelector, signal }: Selection = {},
+): Promise<VersionedTable> {
+  const query = { labelSelector, fieldSelector }
+  return await requestTable(api, collectionPath(type, namespace), { query, ...(signal && { signal }) })
 }
 
 export async function readTable(
@@ -23,22 +26,21 @@ export async function readTable(
   name: string,
   { namespace, signal }: Selection = {},
 ): Promise<VersionedTable> {
-  const path = objectPath(type, name, namespace)
-  const { value } = await api.request('GET', path, { accept: TABLE_ACCEPT, ...(signal && { signal }) })
-  return tableOf(value)
+  return await requestTable(api, objectPath(type, name, namespace), { ...(signal && { signal }) })
 }
 
-function listCall({ labelSelector, fieldSelector, signal }: Selection) {
-  return { query: { labelSelector, fieldSelector }, ...(signal && { signal }) }
+async function requestTable(api: Api, path: string, options: CallOptions): Promise<VersionedTable> {
+  const route: Route<unknown> = { method: 'GET', path }
+  return tableOf(await callRoute(api, route, { ...options, accept: TABLE_ACCEPT }))
 }
 
 /** A server without Table support returns plain objects. */
 export function tableOf(value: unknown): VersionedTable {
-  const answer = value as ListResponse & Partial<Table> & { readonly metadata?: ApiObject['metadata'] }
-  const resourceVersion = answer.metadata?.resourceVersion ?? ''
-  if (answer.kind === 'Table')
-    return { columnDefinitions: answer.columnDefinitions ?? [], rows: answer.rows ?? [], resourceVersion }
-  const objects = answer.items ?? [value as ApiObject]
+  const response = value as ListResponse & Partial<Table> & { readonly metadata?: ApiObject['metadata'] }
+  const resourceVersion = response.metadata?.resourceVersion ?? ''
+  if (response.kind === 'Table')
+    return { columnDefinitions: response.columnDefinitions ?? [], rows: response.rows ?? [], resourceVersion }
+  const objects = response.items ?? [value as ApiObject]
   return { columnDefinitions: PLAIN_COLUMNS, rows: objects.map(plainRow), resourceVersion }
 }
 

@@ -1,7 +1,6 @@
 /** `flotilla legacy-clients`: allows or denies the clients of the etcd v2 and fleet APIs that have no credentials. */
 
-import { Namespace } from '../../../crds/kubernetes/index.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import { NAMESPACES } from '../../../lib/client/resources.ts'
 import {
   areLegacyClientsDenied,
   LEGACY_CLIENTS_ANNOTATION,
@@ -9,6 +8,7 @@ import {
 } from '../../../lib/domain/access/fleet-settings.ts'
 import { LEGACY_CLIENTS_WARNING } from '../../../lib/domain/server-api/legacy-access.ts'
 import { hasFeature, requireSupportedServer } from '../client/fleet-info.ts'
+import { patchObject, readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 
@@ -38,10 +38,10 @@ export async function denyLegacyClients(session: Session): Promise<void> {
 }
 
 export async function isDenialStored({ api, signal }: Session): Promise<boolean> {
-  return areLegacyClientsDenied(await typedClient(api).get(Namespace, SETTINGS_NAMESPACE, { signal }))
+  return areLegacyClientsDenied(await readObject(api, NAMESPACES, SETTINGS_NAMESPACE, { signal }))
 }
 
 async function storeSetting({ api, signal }: Session, value: 'allowed' | 'denied'): Promise<void> {
   const body = { metadata: { annotations: { [LEGACY_CLIENTS_ANNOTATION]: value } } }
-  await typedClient(api).patch(Namespace, SETTINGS_NAMESPACE, { type: 'merge', body, signal })
+  await patchObject(api, NAMESPACES, SETTINGS_NAMESPACE, { body, signal })
 }

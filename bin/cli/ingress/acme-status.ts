@@ -6,13 +6,14 @@ import { lastAttempt } from '../../../lib/domain/acme/attempts.ts'
 import { planRequests } from '../../../lib/domain/acme/requests.ts'
 import { readAcmeSettings, type Settings } from '../../../lib/domain/acme/settings.ts'
 import { describeCertificate, FORBIDDEN, readCachedCertificate } from '../../../lib/domain/diagnosis/certificate.ts'
-import { CLASS_NAME, type IngressClass } from '../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { readIngressClasses } from '../client/fleet-info.ts'
+import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import { hasPermission, permissionFor } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { printable } from '../terminal/output.ts'
-import { findObject, listAll, readRouting } from './objects.ts'
+import { readRouting } from './objects.ts'
 
 export interface StatusOptions extends OutputOptions {
   readonly namespace?: string
@@ -27,9 +28,11 @@ interface CertificateState extends Pick<ReturnType<typeof describeCertificate>, 
 }
 
 export async function showAcme(session: Session, options: StatusOptions): Promise<void> {
-  const { out } = session
+  const { api, out, signal } = session
   const isComplete = await hasPermission(session, permissionFor('list', INGRESS_CLASSES))
-  const classes = isComplete ? await listAll<IngressClass>(session, INGRESS_CLASSES) : await readIngressClasses(session)
+  const classes = isComplete
+    ? (await listObjects(api, INGRESS_CLASSES, { signal })).items
+    : await readIngressClasses(session)
   const settings = readAcmeSettings(classes.find(({ metadata }) => metadata.name === CLASS_NAME)?.metadata)
   if (settings === undefined) {
     if (options.output === 'json') return await out.json({ enabled: false, certificates: [] })
@@ -88,12 +91,12 @@ async function readCertificates(
 
 /** A forbidden Secret is described as not checked. */
 async function readSecret(
-  session: Session,
+  { api, signal }: Session,
   namespace: string,
   name: string,
 ): Promise<Secret | undefined | typeof FORBIDDEN> {
   try {
-    return await findObject<Secret>(session, SECRETS, name, namespace)
+    return await readObjectIfExists(api, SECRETS, name, { namespace, signal })
   } catch (error) {
     if (isApiError(error, 403)) return FORBIDDEN
     throw error

@@ -1,7 +1,6 @@
 /** `flotilla acme zone`: edits the zones for DNS-01. */
 import { domainToASCII } from 'node:url'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
-import { INGRESS_CLASSES } from '../../../lib/client/resources.ts'
 import { parseToken, parseTsigKey } from '../../../lib/domain/acme/credentials.ts'
 import { parseServer, readZones, type Zone } from '../../../lib/domain/acme/zones.ts'
 import { ACME_DIRECTORY, ACME_ZONES } from '../../../lib/domain/ingress/acme.ts'
@@ -10,7 +9,7 @@ import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { annotate, readKeyFile, requireCredentialPermissions, storeCredential } from './acme.ts'
-import { findObject } from './objects.ts'
+import { readBuiltInClass } from './objects.ts'
 
 export interface ZoneOptions {
   readonly namespaces?: string[]
@@ -60,7 +59,7 @@ export async function removeZone(session: Session, written: string): Promise<voi
 
 export async function listZones(session: Session, { output }: OutputOptions): Promise<void> {
   const { out } = session
-  const builtIn = await findObject<IngressClass>(session, INGRESS_CLASSES, CLASS_NAME)
+  const builtIn = await readBuiltInClass(session)
   const zones = readZones(builtIn?.metadata)
   if (output === 'json') return await out.json(zones)
   if (zones.length === 0) return out.note('there are no zones: add one with flotilla acme zone set')
@@ -75,8 +74,7 @@ async function findZoneEntry(session: Session, written: string) {
   const name = domainToASCII(written).replace(/\.$/, '')
   if (checkSubdomain(name.replace(/^_acme-challenge\./, '')) !== undefined)
     throw new Error(`${JSON.stringify(written)} is not a DNS zone; specify a name such as shop.example`)
-  const { metadata = { name: CLASS_NAME } as IngressClass['metadata'] } =
-    (await findObject<IngressClass>(session, INGRESS_CLASSES, CLASS_NAME)) ?? {}
+  const metadata: IngressClass['metadata'] = (await readBuiltInClass(session))?.metadata ?? { name: CLASS_NAME }
   const zones = readZones(metadata)
   const old = zones.find((zone) => zone.name === name)
   return { name, old, others: zones.filter((zone) => zone !== old), metadata }

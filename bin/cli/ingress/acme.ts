@@ -1,8 +1,7 @@
 /** `flotilla acme`: edits the settings for automatic certificates. */
 import { createReadStream } from 'node:fs'
-import type { Secret } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { collectionPath, INGRESS_CLASSES, objectPath, SECRETS } from '../../../lib/client/resources.ts'
+import { INGRESS_CLASSES, SECRETS } from '../../../lib/client/resources.ts'
 import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/domain/acme/credentials.ts'
 import { checkSettings } from '../../../lib/domain/acme/settings.ts'
 import {
@@ -17,10 +16,10 @@ import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { decodeText } from '../../../lib/encoding/text-encoding.ts'
 import { readResponseBody } from '../../../lib/http/response-body.ts'
 import { readCaBundle } from '../client/ca-bundle.ts'
+import { createObject, patchObject, readObjectIfExists } from '../client/objects.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { describeFileError } from '../terminal/failure.ts'
-import { findObject } from './objects.ts'
 
 export interface EnableOptions {
   readonly directory: string
@@ -31,7 +30,6 @@ export interface EnableOptions {
 }
 
 const MAX_KEY_BYTES = 8_192
-const MERGE_PATCH = 'application/merge-patch+json'
 
 export async function enableAcme(session: Session, options: EnableOptions): Promise<void> {
   const { directory, email, caBundle: file, eabKeyId, eabKeyFile } = options
@@ -78,17 +76,16 @@ export async function requireCredentialPermissions(session: Session): Promise<vo
 
 /** Sets or removes an entry. Returns the annotation that makes the controller notice the change. */
 export async function storeCredential(
-  session: Session,
+  { api, signal }: Session,
   entry: string,
   value: string | undefined,
 ): Promise<Record<string, string>> {
-  const { api, signal } = session
   const { name, namespace } = CREDENTIALS
-  if (!(await findObject(session, SECRETS, name, namespace)))
-    await api.request('POST', collectionPath(SECRETS, namespace), { body: { metadata: CREDENTIALS }, signal })
+  if (!(await readObjectIfExists(api, SECRETS, name, { namespace, signal })))
+    await createObject(api, SECRETS, { metadata: CREDENTIALS }, { signal })
   const body = { data: { [entry]: value === undefined ? null : Buffer.from(value).toString('base64') } }
-  await api.request('PATCH', objectPath(SECRETS, name, namespace), { contentType: MERGE_PATCH, body, signal })
-  const stored = await findObject<Secret>(session, SECRETS, name, namespace)
+  await patchObject(api, SECRETS, name, { namespace, body, signal })
+  const stored = await readObjectIfExists(api, SECRETS, name, { namespace, signal })
   return { [ACME_CREDENTIALS_VERSION]: stored?.metadata.resourceVersion ?? '' }
 }
 
@@ -103,9 +100,9 @@ export async function annotate(
   annotations: Record<string, string | null>,
   resourceVersion?: string,
 ): Promise<void> {
-  const call = { contentType: MERGE_PATCH, body: { metadata: { annotations, resourceVersion } }, signal }
+  const body = { metadata: { annotations, resourceVersion } }
   try {
-    await api.request('PATCH', objectPath(INGRESS_CLASSES, CLASS_NAME), call)
+    await patchObject(api, INGRESS_CLASSES, CLASS_NAME, { body, signal })
   } catch (cause) {
     if (!isApiError(cause, 404)) throw cause
     throw new Error(`IngressClass ${CLASS_NAME} does not exist; check that the controllers are running`, { cause })

@@ -2,7 +2,7 @@
 import { type Command, Option } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
-import { jsonOutputOption } from '../terminal/options.ts'
+import { appendFlagValue, jsonOutputOption } from '../terminal/options.ts'
 import { addDnsCommands } from './dns/commands.ts'
 
 export function addIngressCommands(program: Command, io: Io = processIo): void {
@@ -18,10 +18,7 @@ function addExpose(program: Command, io: Io): void {
       .description('publish a unit, workload or Compose service on a host name and print its URL'),
   )
     .argument('<object>', 'unit/NAME, deployment/NAME, statefulset/NAME, or service/NAME of a Compose project')
-    .requiredOption('--host <name>', 'host name to serve (repeatable)', (host, before: string[] = []) => [
-      ...before,
-      host,
-    ])
+    .requiredOption('--host <name>', 'host name to serve (repeatable)', appendFlagValue)
     .option('--port <port>', 'number or name of the port on which it listens (default: its only declared port)')
     .option('--path <prefix>', 'path prefix to route', '/')
     .option('--name <name>', "name of the Service and Ingress (default: derived from the object's name)")

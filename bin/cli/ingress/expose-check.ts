@@ -1,7 +1,5 @@
 /** Waits until every proxy serves an exposed object. The server relays the check, so the proxies need not be reachable. */
 
-import { setTimeout as delay } from 'node:timers/promises'
-import type { NetworkPolicy } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { INGRESSES, NETWORK_POLICIES, objectPath, SERVICES } from '../../../lib/client/resources.ts'
 import { selectIngressPolicies } from '../../../lib/domain/diagnosis/network-policy.ts'
@@ -11,15 +9,23 @@ import { CHECK_SUBRESOURCE, type RouteCheck } from '../../../lib/domain/ingress/
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { assess, formatCause } from '../client/diagnosis.ts'
 import { hasFeature } from '../client/fleet-info.ts'
-import { retryTransient } from '../client/retry.ts'
+import { follow } from '../client/follow.ts'
+import { callRoute, listObjects, type Route } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import type { Target } from './expose-target.ts'
-import { listAll } from './objects.ts'
 import { type CheckSummary, MAX_NAMED, measureReach, type Reach, summarizeCheck } from './proxy-checks.ts'
 
-const POLL_MS = 500
-const SILENT_ROUNDS = 4
+/** Each check makes every proxy connect to the endpoints. */
+const CHECK_INTERVAL_MS = 500
+/** A shorter wait is not worth a message. */
+const WAIT_NOTICE_MS = 2_000
+
+interface Observation {
+  readonly summary: CheckSummary
+  /** The diagnosis of the Service, if it lacks endpoints. */
+  readonly backend: Assessment | undefined
+}
 
 /** The check has completed, and the route does not work. */
 export class NotServedError extends Error {
@@ -40,20 +46,32 @@ export async function readReach(session: Session, name: string, target: Target):
 
 /** Throws `NotServedError` if a proxy does not serve the Ingress in time. Warns of whatever could not be checked. */
 export async function checkExposure(session: Session, name: string, target: Target, timeoutMs: number): Promise<void> {
-  const { out, signal } = session
   if (!(await hasFeature(session, 'IngressChecks'))) return await checkWithOldServer(session, target)
-  const untilMs = performance.now() + timeoutMs
-  for (let round = 0; ; round++) {
-    const check = await retryTransient(signal, () => readCheck(session, name, target), { untilMs })
-    if (check === undefined) return out.warn('the route was not checked, because you may not get ingresses/check')
-    const summary = summarizeCheck(check, target.port)
-    const isOver = performance.now() >= untilMs
-    const backend = summary.lacksEndpoints ? await assessService(session, name, target) : undefined
-    const isWaiting = summary.isPending || (summary.lacksEndpoints && !isWorkloadDown(backend))
-    if (!isWaiting || isOver) return await conclude(session, name, target, summary, backend)
-    if (round === SILENT_ROUNDS) out.note(`Waiting until every proxy serves ${target.reference}…`)
-    await delay(POLL_MS, undefined, { signal })
-  }
+  const noticeAtMs = performance.now() + WAIT_NOTICE_MS
+  const outcome = await follow(session, {
+    subject: `the route of ${target.reference}`,
+    read: () => observeRoute(session, name, target),
+    check: (observed) => (observed !== 'forbidden' && isWaiting(observed) ? undefined : observed),
+    describe: () =>
+      performance.now() < noticeAtMs ? undefined : `Waiting until every proxy serves ${target.reference}…`,
+    timeoutMs,
+    onTimeout: (observed) => observed,
+    minIntervalMs: CHECK_INTERVAL_MS,
+  })
+  if (outcome === 'forbidden') session.out.warn('the route was not checked, because you may not get ingresses/check')
+  else await conclude(session, name, target, outcome)
+}
+
+async function observeRoute(session: Session, name: string, target: Target): Promise<Observation | 'forbidden'> {
+  const check = await readCheck(session, name, target)
+  if (check === undefined) return 'forbidden'
+  const summary = summarizeCheck(check, target.port)
+  const backend = summary.lacksEndpoints ? await assessService(session, name, target) : undefined
+  return { summary, backend }
+}
+
+function isWaiting({ summary, backend }: Observation): boolean {
+  return summary.isPending || (summary.lacksEndpoints && !isWorkloadDown(backend))
 }
 
 /** The workload is stopped or has failed. That is no fault of the route, which a script may create first. */
@@ -70,8 +88,8 @@ async function readCheck(
   { namespace }: Target,
 ): Promise<RouteCheck | undefined> {
   const path = `${objectPath(INGRESSES, name, namespace)}/${CHECK_SUBRESOURCE}`
-  const response = await api.request('GET', path, { signal }).catch(ignoreApiError(403))
-  return response?.value as RouteCheck | undefined
+  const route: Route<RouteCheck> = { method: 'GET', path }
+  return await callRoute(api, route, { signal }).catch(ignoreApiError(403))
 }
 
 async function assessService(session: Session, name: string, { namespace }: Target): Promise<Assessment | undefined> {
@@ -83,10 +101,10 @@ async function conclude(
   session: Session,
   name: string,
   { namespace, reference }: Target,
-  { served, failures, omissions, lacksEndpoints, reach }: CheckSummary,
-  backend: Assessment | undefined,
+  { summary, backend }: Observation,
 ): Promise<void> {
   const { out } = session
+  const { served, failures, omissions, lacksEndpoints, reach } = summary
   for (const omission of omissions) out.warn(printable(omission))
   const backendCause = backend?.cause && formatCause(backend.cause)
   const causes = [...failures.map(printable), ...(backendCause && !isWorkloadDown(backend) ? [backendCause] : [])]
@@ -106,11 +124,11 @@ async function conclude(
 
 /** A server of version 0.5.0 neither checks routes nor admits the proxies, but the policies show whether it would have to. */
 async function checkWithOldServer(
-  session: Session,
+  { api, out, signal }: Session,
   { namespace, reference, labels, port, portName }: Target,
 ): Promise<void> {
-  const listing = listAll<NetworkPolicy>(session, NETWORK_POLICIES, namespace).catch(ignoreApiError(403))
-  const policies = (await listing) ?? []
+  const list = await listObjects(api, NETWORK_POLICIES, { namespace, signal }).catch(ignoreApiError(403))
+  const policies = list?.items ?? []
   const selecting = reference.startsWith('unit/') ? [] : selectIngressPolicies(policies, labels)
   const targetPort = { port, protocol: 'TCP', names: [{ name: portName, port }] }
   if (blocksMachine(selecting, targetPort)) {
@@ -118,7 +136,5 @@ async function checkWithOldServer(
     const next = `run "flotilla upgrade", or open the port with "flotilla set isolation ${namespace}" or in your own policy`
     throw new NotServedError(`the proxies of other machines cannot reach ${reference}: ${cause}; ${next}`)
   }
-  session.out.warn(
-    'the route was not checked, because the server is too old; the machines may need a few seconds to serve it',
-  )
+  out.warn('the route was not checked, because the server is too old; the machines may need a few seconds to serve it')
 }

@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import { isComposeObject, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
-import type { Deployment } from '../../../crds/kubernetes/index.ts'
+import type { Deployment, Job, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { checkLabelValue } from '../../../crds/kubernetes/shared/names.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
@@ -25,10 +25,7 @@ export interface Target {
   readonly changedUnit?: Unit
 }
 
-/** The fields that Deployments, StatefulSets and Jobs have in common. */
-export type Workload = Readonly<
-  Pick<Deployment, 'metadata'> & { spec: Pick<Deployment['spec'], 'selector' | 'template'> }
->
+type Workload = Readonly<Deployment | StatefulSet | Job>
 
 interface DeclaredPort {
   readonly name?: string | undefined
@@ -70,7 +67,7 @@ export function unitTarget(unit: Readonly<Unit>, wantedPort: string | undefined)
 export function workloadTarget(kind: string, { metadata, spec }: Workload, wantedPort: string | undefined): Target {
   const isComposeService = isComposeObject({ metadata })
   const reference = `${isComposeService ? 'service' : kind}/${metadata.name}`
-  const { matchLabels = {}, matchExpressions = [] } = spec.selector
+  const { matchLabels = {}, matchExpressions = [] } = spec.selector ?? {}
   if (matchExpressions.length > 0)
     throw new Error(`${reference} selects its pods with matchExpressions, which a Service cannot; write the Service`)
   const ports = (spec.template.spec?.containers ?? []).flatMap(({ ports: own = [] }) =>

@@ -14,7 +14,6 @@ import {
   INGRESSES,
   JOBS,
   NETWORK_POLICIES,
-  objectPath,
   qualifiedName,
   type ResourceType,
   SERVICES,
@@ -23,15 +22,15 @@ import {
 } from '../../../lib/client/resources.ts'
 import { workloadName } from '../../../lib/domain/compose/names.ts'
 import { type Applied, applyObject } from '../../../lib/domain/manifests/apply-object.ts'
-import { readObject } from '../client/objects.ts'
+import { patchObject, readObject, readObjectIfExists } from '../client/objects.ts'
 import { renderObjects } from '../client/render.ts'
 import type { Session } from '../client/session.ts'
 import type { Change } from '../objects/atomic/change.ts'
-import { asUnit, unitNameOf } from '../units/units.ts'
+import { unitNameOf } from '../units/units.ts'
 import { checkExposure, NotServedError, readReach } from './expose-check.ts'
 import { handleFailedCheck } from './expose-revert.ts'
-import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, type Workload, workloadTarget } from './expose-target.ts'
-import { findObject, type Routing, readRouting } from './objects.ts'
+import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, workloadTarget } from './expose-target.ts'
+import { type Routing, readRouting } from './objects.ts'
 import type { Reach } from './proxy-checks.ts'
 import {
   buildIngress,
@@ -64,13 +63,13 @@ export interface ExposeOptions {
 const EXPOSES = 'flotilla.dev/exposes'
 /** Agents update the status of a failing unit often. */
 const MAX_CONFLICTS = 20
-const WORKLOAD_WORDS: readonly (readonly [RegExp, ResourceType])[] = [
+const WORKLOAD_WORDS: readonly (readonly [RegExp, typeof DEPLOYMENTS | typeof STATEFUL_SETS])[] = [
   [/^(?:deployments?|deploy)(?:\.apps)?$/i, DEPLOYMENTS],
   [/^(?:statefulsets?|sts)(?:\.apps)?$/i, STATEFUL_SETS],
 ]
 
 export async function expose(session: Session, word: string, options: ExposeOptions): Promise<void> {
-  const { out } = session
+  const { api, out, signal } = session
   const hosts = checkOptions(options)
   const timeoutMs = parseTimeoutMs(options.timeout)
   const target = await readTarget(session, word, options)
@@ -83,7 +82,7 @@ export async function expose(session: Session, word: string, options: ExposeOpti
   const admitsProxies = !isComposeService && !reference.startsWith('unit/')
   const route: Route = { namespace, name, hosts, path: options.path, tls, selector, port, marks, admitsProxies }
   checkExistingIngress(route, target, routing)
-  const reusedPort = findReusablePort(await findObject<Service>(session, SERVICES, name, namespace), target)
+  const reusedPort = findReusablePort(await readObjectIfExists(api, SERVICES, name, { namespace, signal }), target)
   const ingress = buildIngress(route, reusedPort)
   checkRouteIsServed(ingress, routing, reference)
   const objects: [ResourceType, ApiObject][] = [[INGRESSES, ingress]]
@@ -137,7 +136,7 @@ async function readTarget(session: Session, word: string, options: ExposeOptions
   const [, type] = WORKLOAD_WORDS.find(([pattern]) => pattern.test(kind)) ?? []
   if (name && type !== undefined) {
     const workload = await readObject(api, type, name, { namespace, signal })
-    return workloadTarget(type.singular, workload as unknown as Workload, options.port)
+    return workloadTarget(type.singular, workload, options.port)
   }
   if (name && /^(?:services?|svc)$/i.test(kind)) return await readComposeTarget(session, namespace, name, options)
   if (name !== undefined && !/^(?:units?|un)(?:\.flotilla\.dev)?$/i.test(kind))
@@ -146,17 +145,17 @@ async function readTarget(session: Session, word: string, options: ExposeOptions
     )
   if ((options.namespace ?? UNIT_NAMESPACE) !== UNIT_NAMESPACE)
     throw new Error(`only Services in the namespace "${UNIT_NAMESPACE}" can select units; omit --namespace`)
-  return unitTarget(asUnit(await readObject(api, UNITS, unitNameOf(word), { signal })), options.port)
+  return unitTarget(await readObject(api, UNITS, unitNameOf(word), { signal }), options.port)
 }
 
 async function readComposeTarget(
-  session: Session,
+  { api, signal }: Session,
   namespace: string,
   serviceName: string,
   { port }: ExposeOptions,
 ): Promise<Target> {
   for (const type of [DEPLOYMENTS, STATEFUL_SETS, JOBS]) {
-    const workload = await findObject<Workload>(session, type, workloadName(serviceName), namespace)
+    const workload = await readObjectIfExists(api, type, workloadName(serviceName), { namespace, signal })
     if (workload && isComposeObject(workload)) return workloadTarget(type.singular, workload, port)
   }
   throw new Error(
@@ -170,8 +169,8 @@ function chooseName({ reference }: Target): string {
   return kind === 'unit' || kind === 'deployment' ? name : `${name}${HTTP_SUFFIX}`
 }
 
-async function planPolicy(session: Session, route: Route, { reference }: Target): Promise<ApiObject> {
-  const existing = await findObject<ApiObject>(session, NETWORK_POLICIES, route.name, route.namespace)
+async function planPolicy({ api, signal }: Session, route: Route, { reference }: Target): Promise<ApiObject> {
+  const existing = await readObjectIfExists(api, NETWORK_POLICIES, route.name, { namespace: route.namespace, signal })
   if (existing && existing.metadata.annotations?.[EXPOSES] !== reference)
     throw new Error(
       `NetworkPolicy ${route.name} exists and was not created for ${reference}; choose another name with --name`,
@@ -226,7 +225,7 @@ interface Written {
   readonly changes: Change[]
 }
 
-/** Each write is conditional on the version that was read, so that a revert takes back nobody else's change. */
+/** Each write is conditional on the version that was read, so that a revert undoes no other client's change. */
 async function write(
   session: Session,
   unit: Unit | undefined,
@@ -252,12 +251,11 @@ async function patchUnit({ api, signal }: Session, { metadata, spec }: Unit, dry
   const before = await readObject(api, UNITS, name, { signal })
   const { resourceVersion } = before.metadata
   const warnings: string[] = []
-  const { value } = await api.request('PATCH', objectPath(UNITS, name), {
-    contentType: 'application/merge-patch+json',
-    query: { dryRun: dryRun ? 'All' : undefined },
+  const object = await patchObject(api, UNITS, name, {
+    isDryRun: dryRun,
     body: { metadata: { uid, resourceVersion, labels }, spec: { ports: spec.ports, template: spec.template } },
     signal,
     onWarning: (text) => warnings.push(text),
   })
-  return { outcome: 'configured', before, object: value as ApiObject, warnings }
+  return { outcome: 'configured', before, object, warnings }
 }

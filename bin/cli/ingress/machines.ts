@@ -1,9 +1,7 @@
 /** `flotilla ingress exclude` and `include`: choose the machines that run the proxy, and wait for their agents. */
-import { setTimeout as delay } from 'node:timers/promises'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import { Machine } from '../../../crds/machine/machine.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { INGRESS_READY } from '../../../lib/domain/ingress/class.ts'
 import {
@@ -15,8 +13,9 @@ import {
 } from '../../../lib/domain/ingress/machines.ts'
 import { isHandledByBuiltInController, planIngresses } from '../../../lib/domain/ingress/plan.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { follow } from '../client/follow.ts'
+import { patchObject, readObject } from '../client/objects.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
-import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { readRouting } from './objects.ts'
@@ -33,8 +32,6 @@ interface Change {
   readonly findProblem: (machine: Readonly<Machine>) => string | undefined
   readonly result: string
 }
-
-const POLL_MS = 500
 
 export async function excludeMachines(
   session: Session,
@@ -86,29 +83,18 @@ async function applyChange(
   change: Change,
 ): Promise<number> {
   const { api, out, signal } = session
-  const client = typedClient(api)
-  const untilMs = performance.now() + parseTimeoutMs(timeout)
+  const deadlineMs = performance.now() + parseTimeoutMs(timeout)
   await requirePermissions(
     session,
     names.map((name) => permissionFor('patch', MACHINES, { name })),
   )
   // A misspelled name changes nothing.
-  for (const name of names) await client.get(Machine, name, { signal })
-  for (const name of names)
-    await client.patch(Machine, name, { type: 'merge', body: { metadata: change.metadata }, signal })
+  for (const name of names) await readObject(api, MACHINES, name, { signal })
+  for (const name of names) await patchObject(api, MACHINES, name, { body: { metadata: change.metadata }, signal })
 
-  const waitForAgent = async (name: string): Promise<string | undefined> => {
-    for (;;) {
-      const machine = await retryTransient(signal, () => client.get(Machine, name, { signal }), { untilMs })
-      if (!isMachineReady(machine)) return 'it is not ready; the change takes effect when it returns'
-      const problem = change.findProblem(machine)
-      if (problem === undefined || performance.now() >= untilMs) return problem
-      await delay(POLL_MS, undefined, { signal })
-    }
-  }
   let code = 0
   for (const name of names) {
-    const problem = await waitForAgent(name)
+    const { problem } = await waitForAgent(session, name, change, deadlineMs - performance.now())
     if (problem === undefined) {
       await out.line(`${name} ${change.result}.`)
     } else {
@@ -117,4 +103,25 @@ async function applyChange(
     }
   }
   return code
+}
+
+/** Resolves without a problem once the agent has applied the change. A machine that is not ready is not awaited. */
+function waitForAgent(
+  session: Session,
+  name: string,
+  { findProblem }: Change,
+  timeoutMs: number,
+): Promise<{ readonly problem: string | undefined }> {
+  const { api, signal } = session
+  return follow(session, {
+    subject: `machine ${name}`,
+    read: () => readObject(api, MACHINES, name, { signal }),
+    check: (machine) => {
+      if (!isMachineReady(machine)) return { problem: 'it is not ready; the change takes effect when it returns' }
+      const problem = findProblem(machine)
+      return problem === undefined ? { problem } : undefined
+    },
+    timeoutMs,
+    onTimeout: (machine) => ({ problem: findProblem(machine) }),
+  })
 }

@@ -1,20 +1,15 @@
 /** Reads the objects behind Ingresses. */
-import { INGRESSES, type ResourceType } from '../../../lib/client/resources.ts'
-import type { Ingress, IngressClass } from '../../../lib/domain/ingress/class.ts'
+import { INGRESS_CLASSES, INGRESSES, type ResourceType } from '../../../lib/client/resources.ts'
+import { CLASS_NAME, type Ingress, type IngressClass } from '../../../lib/domain/ingress/class.ts'
 import { readIngressClasses } from '../client/fleet-info.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 type Reader = Pick<Session, 'api' | 'signal'>
 
-/** Undefined if the object does not exist. */
-export async function findObject<T>(
-  { api, signal }: Reader,
-  type: ResourceType,
-  name: string,
-  namespace?: string,
-): Promise<Readonly<T> | undefined> {
-  return (await readObjectIfExists(api, type, name, { namespace, signal })) as unknown as Readonly<T> | undefined
+/** Undefined until the controllers have created it. */
+export async function readBuiltInClass({ api, signal }: Reader): Promise<IngressClass | undefined> {
+  return await readObjectIfExists(api, INGRESS_CLASSES, CLASS_NAME, { signal })
 }
 
 export async function listAll<T>(
@@ -33,8 +28,9 @@ export interface Routing {
 
 /** Without a namespace, reads the Ingresses of the whole fleet. */
 export async function readRouting(session: Reader, namespace?: string): Promise<Routing> {
-  const [ingresses, classes] = await Promise.all([
-    listAll<Ingress>(session, INGRESSES, namespace),
+  const { api, signal } = session
+  const [{ items: ingresses }, classes] = await Promise.all([
+    listObjects(api, INGRESSES, { namespace, signal }),
     readIngressClasses(session),
   ])
   return { ingresses, classes }

@@ -66,13 +66,13 @@ export function findIngress({ ingresses }: Routing, namespace: string, name: str
 }
 
 /** Throws if the proxy would not serve the Ingress beside those of `routing`. A dry run reports other conflicts. */
-export function checkRouteIsServed(wanted: ApiObject, routing: Routing, subject: string): void {
+export function checkRouteIsServed(wanted: Ingress, routing: Routing, subject: string): void {
   const { ingresses, classes } = routing
   const { namespace = '', name } = wanted.metadata
   const existing = findIngress(routing, namespace, name)
   // Ties go to the older Ingress, and timestamps have a resolution of one second.
   const creationTimestamp = existing?.metadata.creationTimestamp ?? '9999-01-01T00:00:00Z'
-  const planned = { ...wanted, metadata: { ...wanted.metadata, creationTimestamp } } as unknown as Ingress
+  const planned = { ...wanted, metadata: { ...wanted.metadata, creationTimestamp } }
   const { verdicts } = planIngresses([...ingresses.filter((ingress) => ingress !== existing), planned], classes)
   const [problem] = verdicts.get(`${namespace}/${name}`)?.problems ?? []
   if (problem) throw new Error(`cannot expose ${subject}: ${problem.message}`)
@@ -87,9 +87,9 @@ export function buildRouteService({ namespace, name, marks, selector, port }: Ro
   }
 }
 
-export function buildIngress(route: Route, port = SERVICE_PORT): ApiObject {
+export function buildIngress(route: Route, port = SERVICE_PORT): Ingress {
   const { namespace, name, marks, hosts, path, tls, admitsProxies } = route
-  const paths = () => [{ path, pathType: 'Prefix', backend: { service: { name, port: { number: port } } } }]
+  const paths = () => [{ path, pathType: 'Prefix' as const, backend: { service: { name, port: { number: port } } } }]
   const annotations = {
     ...marks.annotations,
     ...(tls?.isExpected && { [HTTPS_REDIRECT]: 'true' }),
@@ -101,7 +101,7 @@ export function buildIngress(route: Route, port = SERVICE_PORT): ApiObject {
     metadata: { name, namespace, ...marks, ...(Object.keys(annotations).length > 0 && { annotations }) },
     spec: {
       ingressClassName: CLASS_NAME,
-      ...(tls && { tls: [{ hosts, secretName: tls.secretName }] }),
+      ...(tls && { tls: [{ hosts: [...hosts], secretName: tls.secretName }] }),
       rules: hosts.map((host) => ({ host, http: { paths: paths() } })),
     },
   }

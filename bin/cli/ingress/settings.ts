@@ -1,24 +1,20 @@
 /** `flotilla ingress`: the classes that Flotilla serves, and the proxies that it trusts. */
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
-import { collectionPath, INGRESS_CLASSES, objectPath } from '../../../lib/client/resources.ts'
+import { INGRESS_CLASSES } from '../../../lib/client/resources.ts'
 import { NGINX_DEFAULTS } from '../../../lib/domain/ingress/annotations.ts'
-import {
-  CLASS_NAME,
-  CONTROLLER_NAME,
-  type IngressClass,
-  isOfOtherController,
-} from '../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME, CONTROLLER_NAME, isOfOtherController } from '../../../lib/domain/ingress/class.ts'
 import { parseRanges } from '../../../lib/domain/ingress/features/option.ts'
 import { PROXY_PROTOCOL_FROM, readFrontProxies, TRUSTED_PROXIES } from '../../../lib/domain/ingress/proxies.ts'
+import { createObject, patchObject, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
-import { findObject } from './objects.ts'
+import { readBuiltInClass } from './objects.ts'
 
 export async function addClass(session: Session, name: string): Promise<void> {
   const { api, out, signal } = session
   const invalid = checkSubdomain(name)
   if (invalid !== undefined) throw new Error(`"${name}" is not a valid class name: ${invalid}`)
-  const existing = await findObject<IngressClass>(session, INGRESS_CLASSES, name)
+  const existing = await readObjectIfExists(api, INGRESS_CLASSES, name, { signal })
   if (existing && isOfOtherController(existing))
     throw new Error(
       `IngressClass ${name} belongs to ${existing.spec?.controller}; uninstall that controller, run "kubectl delete ingressclass ${name}", and try again`,
@@ -26,13 +22,7 @@ export async function addClass(session: Session, name: string): Promise<void> {
   if (existing) return await out.line(`Flotilla already serves the class ${name}.`)
   const isNginx = name.includes('nginx')
   const metadata = { name, ...(isNginx && { annotations: NGINX_DEFAULTS }) }
-  const body = {
-    apiVersion: 'networking.k8s.io/v1',
-    kind: INGRESS_CLASSES.kind,
-    metadata,
-    spec: { controller: CONTROLLER_NAME },
-  }
-  await api.request('POST', collectionPath(INGRESS_CLASSES), { body, signal })
+  await createObject(api, INGRESS_CLASSES, { metadata, spec: { controller: CONTROLLER_NAME } }, { signal })
   await out.line(`Flotilla now serves the class ${name}. To undo this, run "kubectl delete ingressclass ${name}".`)
   if (isNginx)
     await out.line('As in ingress-nginx, its hosts under spec.tls redirect to HTTPS and send HSTS by default.')
@@ -50,13 +40,11 @@ export async function trustProxies(session: Session, options: TrustOptions): Pro
     [TRUSTED_PROXIES]: toAnnotation(forwardedHeaders),
     [PROXY_PROTOCOL_FROM]: toAnnotation(proxyProtocol),
   }
-  let builtIn = await findObject<IngressClass>(session, INGRESS_CLASSES, CLASS_NAME)
+  let builtIn = await readBuiltInClass(session)
   if (builtIn === undefined)
     throw new Error(`IngressClass ${CLASS_NAME} does not exist; check that the controllers are running`)
-  if ((forwardedHeaders ?? proxyProtocol) !== undefined) {
-    const call = { contentType: 'application/merge-patch+json', body: { metadata: { annotations } }, signal }
-    builtIn = (await api.request('PATCH', objectPath(INGRESS_CLASSES, CLASS_NAME), call)).value as IngressClass
-  }
+  if ((forwardedHeaders ?? proxyProtocol) !== undefined)
+    builtIn = await patchObject(api, INGRESS_CLASSES, CLASS_NAME, { body: { metadata: { annotations } }, signal })
   const current = readFrontProxies(builtIn)
   if (output === 'json')
     await out.json({ forwardedHeaders: current.trusted ?? [], proxyProtocol: current.proxyProtocol ?? [] })

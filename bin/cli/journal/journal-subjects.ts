@@ -1,13 +1,13 @@
 /** Resolves the arguments of `flotilla journal` to logs, and watches the units and pods behind them. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { INGRESSES, MACHINES, objectPath, PODS } from '../../../lib/client/resources.ts'
+import { apiVersionOf, INGRESSES, isOfType, MACHINES, objectPath, PODS, UNITS } from '../../../lib/client/resources.ts'
 import type { LogQuery } from '../../../lib/domain/logs/api.ts'
+import { callRoute, type Route } from '../client/objects.ts'
 import { formatReference, type Reference, resolveReference } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
 import { followChanges } from '../client/watch.ts'
-import { asUnit, holderOf } from '../units/units.ts'
+import { holderOf } from '../units/units.ts'
 import {
   type Client,
   hasPods,
@@ -86,10 +86,13 @@ async function resolveOwners(client: Client, references: readonly Reference[], c
   return { selections, queries, notFound }
 }
 
+function accessLogsRoute(name: string, namespace: string): Route<{ readonly machines: readonly string[] }> {
+  return { method: 'GET', path: `${objectPath(INGRESSES, name, namespace)}/log` }
+}
+
 async function listAccessLogs({ api, signal }: Client, reference: Reference): Promise<Source[]> {
   const { name, namespace = '' } = reference
-  const path = `${objectPath(INGRESSES, name, namespace)}/log`
-  const { machines } = (await api.request('GET', path, { signal })).value as { readonly machines: readonly string[] }
+  const { machines } = await callRoute(api, accessLogsRoute(name, namespace), { signal })
   if (machines.length === 0) throw new Error(`no machine serves Ingresses: flotilla why ${formatReference(reference)}`)
   return machines.map((machine) => ({ ingress: { namespace, name }, machine, cursor: undefined, notBeforeUs: 0 }))
 }
@@ -102,14 +105,14 @@ export function memberName({ kind, metadata: { namespace, name } }: ApiObject): 
 /** The logs of a unit or pod, from their beginning. Empty if it has not run anywhere. */
 export function sourcesOf(member: ApiObject, { container }: Subjects): Source[] {
   const start = { cursor: undefined, notBeforeUs: 0 }
-  if (member.kind !== PODS.kind) {
-    const machine = holderOf(asUnit(member))
+  if (isOfType(member, UNITS)) {
+    const machine = holderOf(member)
     return machine ? [{ unit: member.metadata.name, machine, ...start }] : []
   }
-  const pod = member as Pod
-  return containersOf(pod)
+  if (!isOfType(member, PODS)) return []
+  return containersOf(member)
     .filter(({ name }) => container === undefined || name === container)
-    .map((each) => ({ container: each, machine: pod.spec.nodeName ?? '', ...start }))
+    .map((each) => ({ container: each, machine: member.spec.nodeName ?? '', ...start }))
 }
 
 /** A selection's members at the resource version at which its watch starts. */
@@ -152,7 +155,7 @@ export async function watchMembers(
   }
   const options = { ...query, accept: 'application/json', resourceVersion, relist, onConnection: () => {}, signal }
   for await (const change of followChanges(api, type, options)) {
-    const member = { ...change.object, kind: type.kind } as ApiObject
+    const member = { ...change.object, apiVersion: apiVersionOf(type), kind: type.kind } as ApiObject
     if (change.type === 'DELETED') forget(memberName(member))
     else if (await retryTransient(signal, async () => matches(member))) note(member)
   }

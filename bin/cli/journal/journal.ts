@@ -1,10 +1,9 @@
 /** `flotilla journal`: prints stored lines by time, then optionally follows. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { isOfType, PODS, UNITS } from '../../../lib/client/resources.ts'
 import { resolveKindWord } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { plain } from '../terminal/output.ts'
-import { asUnit } from '../units/units.ts'
 import { listMembers } from '../workloads/members.ts'
 import { findFormerJournals } from './former-journals.ts'
 import { hasKeptLines, printHistory } from './history.ts'
@@ -54,7 +53,7 @@ export async function journal(session: Session, args: readonly string[], options
   ].map((source) => startAt({ ...source, notBeforeUs: filter.notBeforeUs }, options.afterCursor))
   const isHistory = includesHistory(subjects, options)
   const queries = isHistory ? subjects.queries : []
-  const units = isHistory ? members.filter(({ kind }) => kind !== 'Pod').map(asUnit) : []
+  const units = isHistory ? members.filter((member) => isOfType(member, UNITS)) : []
   const stored = [...sources, ...(await findFormerJournals({ api, signal, onNotice }, units, filter.notBeforeUs))]
   // A deleted pod may have had other containers.
   if (queries.length === 0) checkContainerName(members, options.container)
@@ -109,8 +108,9 @@ function startAt(source: Source, cursor: string | undefined): Source {
 }
 
 function checkContainerName(members: readonly ApiObject[], wanted: string | undefined): void {
-  const names = members.flatMap((member) => {
-    const { initContainers = [], containers = [], ephemeralContainers = [] } = (member as Pod).spec
+  const pods = members.filter((member) => isOfType(member, PODS))
+  const names = pods.flatMap(({ spec }) => {
+    const { initContainers = [], containers = [], ephemeralContainers = [] } = spec
     return [...initContainers, ...containers, ...ephemeralContainers].map(({ name }) => name)
   })
   if (wanted !== undefined && names.length > 0 && !names.includes(wanted))

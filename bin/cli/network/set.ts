@@ -1,12 +1,8 @@
 /** `flotilla network set`: writes the backend to the root Subnet, and follows the machines' reports. */
-import { setTimeout as delay } from 'node:timers/promises'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import { Service } from '../../../crds/kubernetes/index.ts'
 import { publishedServiceRange } from '../../../crds/subnet/service-range.ts'
-import { Subnet } from '../../../crds/subnet/subnet.ts'
-import { collectionPath, objectPath, SUBNETS } from '../../../lib/client/resources.ts'
-import type { ApiResponse } from '../../../lib/client/transport.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import type { Subnet } from '../../../crds/subnet/subnet.ts'
+import { SERVICES, SUBNETS } from '../../../lib/client/resources.ts'
 import {
   type Backend,
   describeBackend,
@@ -21,10 +17,9 @@ import { choosePodRange, ROOT_NAME } from '../../../lib/domain/network/root-subn
 import type { Network } from '../../../lib/domain/network/subnet-network.ts'
 import { describeWait, type Fleet, findBlockers, hasProblem } from '../../../lib/domain/network/wireguard-switch.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { noteIfInterrupted } from '../client/continuation.ts'
-import { retryTransient } from '../client/retry.ts'
+import { follow } from '../client/follow.ts'
+import { createObject, patchObject, readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 import { readProgress } from './progress.ts'
 import { type FleetNetwork, readFleetNetwork } from './status.ts'
 
@@ -38,7 +33,6 @@ export interface SetOptions {
   readonly timeout: string
 }
 
-const POLL_MS = 1_000
 /** After a change of WireGuard's port, a machine takes this long to notice that its sessions have failed. */
 const PORT_CHANGE_SETTLE_MS = 12_000
 const MAX_NAMED = 3
@@ -51,17 +45,19 @@ export async function setBackend(session: Session, type: Backend['type'], option
   const timeoutMs = parseTimeoutMs(options.timeout)
   const fleet = await readFleetNetwork(session)
   const backend = { ...findSettings(fleet.network, type), type, ...(options.port && { port: options.port }) }
-  const { value, warnings } = await writeBackend(session, fleet, backend, options)
+  let lastWarning: string | undefined
+  const root = await writeBackend(session, fleet, backend, options, (text) => {
+    lastWarning = text
+    out.warn(text)
+  })
 
   if (options.dryRun) {
-    const root = value as Subnet
     const pending = readPendingSwitch(root)
     if (pending && findBlockers(root, pending, fleet).some(hasProblem)) return 1
     await out.line(`Would request ${describeBackend(backend)}; nothing was changed.`)
   } else if (options.wait) {
     const settleMs = changesWireguardPort(fleet.network?.backend, backend) ? PORT_CHANGE_SETTLE_MS : 0
-    const onError = noteIfInterrupted(session, { subject: 'the switch', follow: 'flotilla network status' })
-    await followSwitch(session, backend, { timeoutMs, settleMs, lastWarning: warnings.at(-1) }).catch(onError)
+    await followSwitch(session, backend, { timeoutMs, settleMs, lastWarning })
     await out.line(`Every machine uses ${describeBackend(backend)}.`)
   } else {
     await out.line(`Requested ${type}; "flotilla network status" shows the progress.`)
@@ -79,57 +75,62 @@ async function writeBackend(
   { network, machines }: FleetNetwork,
   backend: Backend,
   { cidr, dryRun, force }: SetOptions,
-): Promise<ApiResponse> {
-  const call = { query: dryRun ? { dryRun: 'All' } : {}, signal }
+  onWarning: (text: string) => void,
+): Promise<Subnet> {
+  const options = { isDryRun: dryRun, onWarning, signal }
   if (network) {
     if (cidr !== undefined && cidr !== network.root.spec.cidr)
       throw new Error(`the pod network already has the range ${network.root.spec.cidr}; omit --cidr`)
     // In a merge patch, null removes the previous value.
     const annotations = { [FORCE_ANNOTATION]: force ? 'true' : null }
     const body = { metadata: { annotations }, spec: { backend: { port: null, ...backend } } }
-    const path = objectPath(SUBNETS, network.root.metadata.name)
-    return await api.request('PATCH', path, { ...call, contentType: 'application/merge-patch+json', body })
+    return await patchObject(api, SUBNETS, network.root.metadata.name, { ...options, body })
   }
-  const service = await typedClient(api).get(Service, 'kubernetes', { namespace: 'default', signal })
+  const service = await readObject(api, SERVICES, 'kubernetes', { namespace: 'default', signal })
   const metadata = { name: ROOT_NAME, ...(force && { annotations: { [FORCE_ANNOTATION]: 'true' } }) }
   const spec = { cidr: cidr ?? choosePodRange(machines, publishedServiceRange(service)?.range), backend }
-  const body = { apiVersion: Subnet.apiVersion, kind: Subnet.kind, metadata, spec }
-  return await api.request('POST', collectionPath(SUBNETS), { ...call, body })
+  return await createObject(api, SUBNETS, { metadata, spec }, options)
 }
 
 function changesWireguardPort(from: Backend | undefined, to: Backend): boolean {
   return from?.type === 'wireguard' && to.type === 'wireguard' && formatBackend(from) !== formatBackend(to)
 }
 
-interface FollowOptions {
+interface SwitchOptions {
   readonly timeoutMs: number
   /** How long the machines must report no problem. */
   readonly settleMs: number
+  /** The server's warning about the write, which the progress does not repeat. */
   readonly lastWarning: string | undefined
 }
 
 async function followSwitch(
   session: Session,
   backend: Backend,
-  { timeoutMs, settleMs, lastWarning }: FollowOptions,
+  { timeoutMs, settleMs, lastWarning }: SwitchOptions,
 ): Promise<void> {
-  const { out, signal } = session
-  const untilMs = performance.now() + timeoutMs
-  let printed = lastWarning
-  let lastWaitMs = performance.now()
-  for (;;) {
-    await delay(POLL_MS, undefined, { signal })
-    const { network, ...fleet } = await retryTransient(signal, () => readFleetNetwork(session), { untilMs })
-    if (network === undefined || formatBackend(requestedBackend(network.root)) !== formatBackend(backend))
-      throw new Error('another client has changed the pod network; run "flotilla network status"')
-    const wait = describeProgress(network, fleet)
-    if (wait === undefined && performance.now() - lastWaitMs >= settleMs) return
-    if (wait === undefined) continue
-    lastWaitMs = performance.now()
-    if (wait !== printed) out.note(printable(wait))
-    printed = wait
-    if (performance.now() >= untilMs) throw new Error(describeTimeout(network))
-  }
+  let lastProblemMs = 0
+  await follow(session, {
+    subject: 'the switch',
+    read: async () => {
+      const { network, ...fleet } = await readFleetNetwork(session)
+      if (network === undefined || formatBackend(requestedBackend(network.root)) !== formatBackend(backend))
+        throw new Error('another client has changed the pod network; run "flotilla network status"')
+      return { network, progress: describeProgress(network, fleet) }
+    },
+    check: ({ progress }, { elapsedMs }) => {
+      if (progress !== undefined) lastProblemMs = elapsedMs
+      const hasSettled = progress === undefined && elapsedMs - lastProblemMs >= settleMs
+      return hasSettled ? true : undefined
+    },
+    describe: ({ progress }) => (progress === lastWarning ? undefined : progress),
+    // A switch that finishes just in time must still be able to settle.
+    timeoutMs: timeoutMs + settleMs,
+    onTimeout: ({ network }) => {
+      throw new Error(describeTimeout(network))
+    },
+    continuation: { follow: 'flotilla network status' },
+  })
 }
 
 /** Undefined once the switch is complete. */

@@ -1,10 +1,10 @@
 /** `flotilla network status`. */
-import { Machine } from '../../../crds/machine/machine.ts'
-import { Subnet } from '../../../crds/subnet/subnet.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import { MACHINES, SUBNETS } from '../../../lib/client/resources.ts'
 import { describeBackend, formatCancelCommand, readPendingSwitch } from '../../../lib/domain/network/backend.ts'
 import { type Network, readSubnets } from '../../../lib/domain/network/subnet-network.ts'
 import { describeWait, type Fleet, findBlockers } from '../../../lib/domain/network/wireguard-switch.ts'
+import { listTimeoutMs } from '../client/api.ts'
+import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { printable } from '../terminal/output.ts'
@@ -20,9 +20,9 @@ export interface FleetNetwork extends Fleet {
 
 /** Rejects if the root Subnet is invalid. */
 export async function readFleetNetwork({ api, signal }: Session): Promise<FleetNetwork> {
-  const client = typedClient(api)
-  const { items: subnets } = await client.list(Subnet, { signal })
-  const { items: machines } = await client.list(Machine, { signal })
+  const options = { timeoutMs: listTimeoutMs(), signal }
+  const { items: subnets } = await listObjects(api, SUBNETS, options)
+  const { items: machines } = await listObjects(api, MACHINES, options)
   const { root, network, faults } = readSubnets(subnets)
   if (root && !network)
     throw new Error(`Subnet ${root.metadata.name} is invalid: ${faults.get(root.metadata.name)?.message}`)

@@ -1,29 +1,29 @@
 /** Adds, tests and removes receivers. No error repeats an argument that may be a URL. */
 
 import { randomUUID } from 'node:crypto'
-import { setTimeout as delay } from 'node:timers/promises'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { dnsLabel } from '../../../crds/kubernetes/shared/names.ts'
 import * as receivers from '../../../crds/notification/receiver.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { collectionPath, objectPath, RECEIVERS, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
+import { RECEIVERS, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { readCaBundle } from '../client/ca-bundle.ts'
+import { follow } from '../client/follow.ts'
+import { createObject, deleteObject, patchObject, readObject } from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
 /** `caBundle` is the name of a file. */
 type AddOptions = receivers.NotificationReceiver['spec'] & { readonly url?: string; readonly heartbeatUrl?: string }
 
-const contentType = 'application/merge-patch+json'
 /** An older server must reject the settings that it would ignore. */
-const query = { fieldValidation: 'Strict' }
+const STRICT_QUERY = { fieldValidation: 'Strict' }
 /** Long enough for another server to take over. */
 const TEST_TIMEOUT_MS = 90_000
 
-function pathOf(name: string): string {
-  if (dnsLabel(name) === undefined) return objectPath(RECEIVERS, name)
-  throw new Error('the name of a receiver has at most 63 lowercase letters, digits and hyphens, such as "chat"')
+function checkName(name: string): void {
+  if (dnsLabel(name) !== undefined)
+    throw new Error('the name of a receiver has at most 63 lowercase letters, digits and hyphens, such as "chat"')
 }
 
 function encodeUrl(source: string, text: string): string {
@@ -39,18 +39,29 @@ function listPermissions(verb: string, name: string): Permission[] {
   ]
 }
 
-export async function add({ api, io, out, signal }: Session, name: string, options: AddOptions): Promise<void> {
-  const write = async (type: ResourceType, path: string, body: ApiObject, patch: object = body) =>
-    (await api.request('PATCH', path, { body: patch, contentType, query, signal }).catch(ignoreApiError(404))) ??
-    (await api.request('POST', collectionPath(type, body.metadata.namespace), { body, query, signal }))
+async function patchOrCreate(
+  { api, signal }: Session,
+  type: ResourceType,
+  object: ApiObject,
+  patch: object = object,
+): Promise<{ readonly stored: ApiObject; readonly isCreated: boolean }> {
+  const { name, namespace } = object.metadata
+  const options = { namespace, query: STRICT_QUERY, signal }
+  const patched = await patchObject(api, type, name, { ...options, body: patch }).catch(ignoreApiError(404))
+  if (patched) return { stored: patched, isCreated: false }
+  return { stored: await createObject(api, type, object, options), isCreated: true }
+}
+
+export async function add(session: Session, name: string, options: AddOptions): Promise<void> {
+  const { io, out } = session
   const { fleetName, weeklySummary } = options
   const { format, after, includeLogs = false, heartbeatUrl: heartbeat = io.env.FLOTILLA_HEARTBEAT_URL } = options
   const url = encodeUrl('--url or FLOTILLA_NOTIFY_URL', options.url ?? io.env.FLOTILLA_NOTIFY_URL ?? '')
   const data = { url, heartbeatUrl: heartbeat ? encodeUrl('--heartbeat-url or FLOTILLA_HEARTBEAT_URL', heartbeat) : '' }
   const { apiVersion, kind } = receivers.NotificationReceiver
-  const path = pathOf(name)
+  checkName(name)
   const caBundle = options.caBundle === undefined ? undefined : await readCaBundle(options.caBundle)
-  await requirePermissions({ api, signal }, [...listPermissions('patch', name), ...listPermissions('create', name)])
+  await requirePermissions(session, [...listPermissions('patch', name), ...listPermissions('create', name)])
   const receiver = {
     apiVersion,
     kind,
@@ -59,34 +70,39 @@ export async function add({ api, io, out, signal }: Session, name: string, optio
   }
   const settings = Object.entries(receiver.spec).map(([field, setting]) => [field, setting ?? null])
   const patch = { spec: Object.fromEntries(settings) }
-  const { code, value } = await write(RECEIVERS, path, receiver, patch)
-  const ownerReferences = [{ apiVersion, kind, name, uid: (value as ApiObject).metadata.uid ?? '' }]
+  const { stored, isCreated } = await patchOrCreate(session, RECEIVERS, receiver, patch)
+  const ownerReferences = [{ apiVersion, kind, name, uid: stored.metadata.uid ?? '' }]
   const metadata = { ...receivers.urlSecretOf(name), ownerReferences }
   const secret = { apiVersion: 'v1', kind: 'Secret', metadata, type: receivers.RECEIVER_SECRET_TYPE, data }
-  await write(SECRETS, objectPath(SECRETS, metadata.name, metadata.namespace), secret)
-  const result = `${code === 201 ? 'created' : 'replaced'}, ${heartbeat ? 'with' : 'without'} a heartbeat`
+  await patchOrCreate(session, SECRETS, secret)
+  const result = `${isCreated ? 'created' : 'replaced'}, ${heartbeat ? 'with' : 'without'} a heartbeat`
   await out.line(`notificationreceiver/${name} ${result}; to try it, run "flotilla notify test ${name}"`)
 }
 
-export async function test({ api, out, signal }: Session, name: string): Promise<void> {
-  const status = { requestedTest: randomUUID() }
-  await api.request('PATCH', `${pathOf(name)}/status`, { body: { status }, contentType, signal })
-  for (const endMs = performance.now() + TEST_TIMEOUT_MS; performance.now() < endMs; await delay(250, 0, { signal })) {
-    const { value } = await api.request('GET', pathOf(name), { signal })
-    const { requestedTest, completedTest, conditions } = (value as receivers.NotificationReceiver).status ?? {}
-    if (completedTest !== requestedTest) continue
-    const ready = findCondition(conditions, 'Ready')
-    if (ready?.status === 'False') throw new Error(`${ready.message}; check the URLs and the format of ${name}`)
-    return await out.line(`notificationreceiver/${name} accepted a test message`)
-  }
-  throw new Error('no server has sent the test message; run "flotilla status" to check the control plane')
+export async function test(session: Session, name: string): Promise<void> {
+  const { api, out, signal } = session
+  checkName(name)
+  const body = { status: { requestedTest: randomUUID() } }
+  await patchObject(api, RECEIVERS, name, { subresource: 'status', body, signal })
+  const { conditions } = await follow(session, {
+    subject: 'the test message',
+    read: () => readObject(api, RECEIVERS, name, { signal }),
+    check: ({ status = {} }) => (status.completedTest === status.requestedTest ? status : undefined),
+    timeoutMs: TEST_TIMEOUT_MS,
+    onTimeout: () => {
+      throw new Error('no server has sent the test message; run "flotilla status" to check the control plane')
+    },
+  })
+  const ready = findCondition(conditions, 'Ready')
+  if (ready?.status === 'False') throw new Error(`${ready.message}; check the URLs and the format of ${name}`)
+  await out.line(`notificationreceiver/${name} accepted a test message`)
 }
 
 export async function remove({ api, out, signal }: Session, name: string): Promise<void> {
   const secret = receivers.urlSecretOf(name)
-  const path = pathOf(name)
+  checkName(name)
   await requirePermissions({ api, signal }, listPermissions('delete', name))
-  await api.request('DELETE', path, { signal })
-  await api.request('DELETE', objectPath(SECRETS, secret.name, secret.namespace), { signal }).catch(ignoreApiError(404))
+  await deleteObject(api, RECEIVERS, name, { signal })
+  await deleteObject(api, SECRETS, secret.name, { namespace: secret.namespace, signal }).catch(ignoreApiError(404))
   await out.line(`notificationreceiver/${name} deleted`)
 }

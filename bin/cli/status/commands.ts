@@ -4,7 +4,7 @@ import type { KubeconfigChoice } from '../client/kubeconfig.ts'
 import { withNamespace, withNamespaceAndTail } from '../client/namespace-options.ts'
 import { runClient, type Session, withExamples, withKubeconfig } from '../client/session.ts'
 import type { Io } from '../terminal/io.ts'
-import { jsonOutputOption } from '../terminal/options.ts'
+import { appendFlagValue, jsonOutputOption } from '../terminal/options.ts'
 
 export interface ProductionOptions extends KubeconfigChoice {
   readonly output?: string
@@ -39,7 +39,7 @@ export function addStatusCommand(program: Command, io: Io, checkProduction: Chec
     .option(
       '--skip <items>',
       'with --production: comma-separated items to ignore, as ID or ID:SUBJECT; repeatable',
-      (list: string, earlier: string[] = []) => [...earlier, list],
+      appendFlagValue,
     )
     .action((words, options) =>
       runClient(io, options, async (session) => {

@@ -1,9 +1,11 @@
 /** Reads what `flotilla status` prints. While the store is down, it sends no request that would wait for the store. */
 
-import { NAMESPACES, objectPath } from '../../../lib/client/resources.ts'
+import { NAMESPACES } from '../../../lib/client/resources.ts'
 import { type FleetReport, isStoreOutage, type Notice, type Problem } from '../../../lib/domain/diagnosis/report.ts'
 import { readFleetReport } from '../client/diagnosis.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
+import { callRoute, readObject } from '../client/objects.ts'
+import { VERSION } from '../client/routes.ts'
 import type { Session } from '../client/session.ts'
 import type { InactivePolicy } from './inactive-policies.ts'
 
@@ -22,19 +24,18 @@ interface Fleet {
 export async function readFleet(session: Session, namespace: string | undefined): Promise<Fleet> {
   const { api, signal } = session
   const isServerReady = await api.findReadyServer(signal)
-  const versionRead = api.request('GET', '/version', { signal })
-  const [{ value }, report, policies] = await Promise.all([
+  const versionRead = callRoute(api, VERSION, { signal })
+  const [{ gitVersion: version = 'unknown' }, report, policies] = await Promise.all([
     versionRead,
     readFleetReport(session, isServerReady),
     // Loading the schemas is slow, so it happens while the server works on the report.
     namespace ? undefined : versionRead.then(() => import('./inactive-policies.ts')),
   ])
-  const version = (value as { gitVersion?: string }).gitVersion ?? 'unknown'
   const hasStore = !report.problems.some(isStoreOutage)
   if (namespace && hasStore)
-    await api
-      .request('GET', objectPath(NAMESPACES, namespace), { signal })
-      .catch(warnIfForbidden(session, 'the namespace may not exist'))
+    await readObject(api, NAMESPACES, namespace, { signal }).catch(
+      warnIfForbidden(session, 'the namespace may not exist'),
+    )
   if (namespace) return { version, report: limitToNamespace(report, namespace), inactive: [] }
   const found = hasStore ? await policies?.findInactivePolicies(session) : undefined
   const notChecked = [...new Set([...report.notChecked, ...(found?.notChecked ?? [])])]

@@ -17,7 +17,7 @@ import { readLogTail } from '../journal/journal-source.ts'
 import { printable } from '../terminal/output.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { isActive, isSetHealthy, renderSetStatus, renderUnitStatus } from '../units/unit-status.ts'
-import { asUnit, instancesOf } from '../units/units.ts'
+import { instancesOf } from '../units/units.ts'
 import { checkFormat, formatAssessment, resolveTarget } from './assessment-text.ts'
 import { printFleetStatus } from './fleet-status.ts'
 
@@ -77,7 +77,7 @@ async function showUnit(
   options: ShowOptions,
 ): Promise<StatusResult> {
   const { output, all, lines } = options
-  const unit = asUnit(await readObject(session.api, UNITS, name, { signal: session.signal }))
+  const unit = await readObject(session.api, UNITS, name, { signal: session.signal })
   if (isParent(unit)) return { json: await printSetStatus(session, unit, all, output), isActive: isSetHealthy(unit) }
   return { json: await printUnitStatus(session, unit, lines, output), isActive: isActive(unit) }
 }

@@ -8,13 +8,15 @@ import { OWNED_KINDS } from '../../../lib/domain/workloads/owner-chain.ts'
 import { assess } from '../client/diagnosis.ts'
 import { requireFeature } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
-import { readObject } from '../client/objects.ts'
+import { callRoute, type Route, readObject } from '../client/objects.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import { resolveKindWord } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type PeriodFlags, parsePeriod } from '../journal/since.ts'
 import { checkFormat, resolveTarget } from './assessment-text.ts'
 import { formatTimeline } from './timeline-text.ts'
+
+const TIMELINE: Route<TimelineReport> = { method: 'GET', path: TIMELINE_PATH }
 
 interface TimelineOptions extends PeriodFlags {
   readonly output?: string
@@ -62,8 +64,7 @@ export async function showTimeline(
 async function readReport({ api, signal }: Session, request: TimelineQuery): Promise<TimelineReport> {
   const { since, until, namespace, kind, name, limit } = request
   const query = { since, until, namespace, kind, name, limit: limit?.toString() }
-  const { value } = await api.request('GET', TIMELINE_PATH, { query, signal })
-  return value as TimelineReport
+  return await callRoute(api, TIMELINE, { query, signal })
 }
 
 /** Gaps and outages of the store are listed for every scope. */

@@ -18,7 +18,7 @@ import { USAGE_PATH, type UsageQuery, type UsageReport } from '../../../lib/doma
 import { HOUR_MS, MINUTE_MS } from '../../../lib/domain/usage/points.ts'
 import { ownerChain } from '../../../lib/domain/workloads/owner-chain.ts'
 import { requireFeature } from '../client/fleet-info.ts'
-import { listObjects } from '../client/objects.ts'
+import { callRoute, listObjects, type Route } from '../client/objects.ts'
 import { parseReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type PeriodFlags, parsePeriod } from '../journal/since.ts'
@@ -158,10 +158,11 @@ async function readFittedReport(session: Session, query: UsageQuery): Promise<Us
   return report.isTruncated ? readForRowsSince(query.since) : report
 }
 
+const USAGE: Route<UsageReport> = { method: 'GET', path: USAGE_PATH }
+
 async function readReport({ api, signal }: Session, query: UsageQuery): Promise<UsageReport> {
   const parameters = { ...query, points: query.points?.toString() }
-  const { value } = await api.request('GET', USAGE_PATH, { query: parameters, signal })
-  return value as UsageReport
+  return await callRoute(api, USAGE, { query: parameters, signal })
 }
 
 /** Ingresses are ordered by their requests, and volumes by their size. */

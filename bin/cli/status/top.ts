@@ -3,18 +3,16 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
-import type { Machine } from '../../../crds/machine/machine.ts'
 import type { NodeMetrics, PodMetrics, UnitMetrics } from '../../../crds/machine/resource-metrics.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { knownType, MACHINES, PODS, type ResourceType } from '../../../lib/client/resources.ts'
+import { isOfType, knownType, MACHINES, PODS, type ResourceType, UNITS } from '../../../lib/client/resources.ts'
 import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { listObjects, readObject, type Selection } from '../client/objects.ts'
 import { parseReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { runLiveView } from '../terminal/live-view.ts'
 import { type Row, tablePrinter } from '../terminal/table.ts'
-import { asUnit, holderOf } from '../units/units.ts'
+import { holderOf } from '../units/units.ts'
 import { hasPods, listIntermediateOwners, readMembers } from '../workloads/members.ts'
 import { expandAlias, needsHistory, type TopOptions, topHistory, unknownSubject } from './top-history.ts'
 
@@ -108,14 +106,14 @@ const ORDERS: ReadonlyMap<string, Compare> = new Map([
   ['name', byName],
 ])
 
-function metricsType(kind: string, plural: string, namespaced = false): ResourceType {
+function metricsType<T extends ApiObject>(kind: string, plural: string, namespaced = false): ResourceType<T> {
   const names = { kind, plural, singular: plural, shortNames: [], categories: [] }
   return { group: 'metrics.k8s.io', version: 'v1beta1', versions: ['v1beta1'], ...names, namespaced }
 }
 
-const NODE_METRICS = metricsType('NodeMetrics', 'nodes')
-const POD_METRICS = metricsType('PodMetrics', 'pods', true)
-const UNIT_METRICS = metricsType('UnitMetrics', 'units')
+const NODE_METRICS = metricsType<NodeMetrics>('NodeMetrics', 'nodes')
+const POD_METRICS = metricsType<PodMetrics>('PodMetrics', 'pods', true)
+const UNIT_METRICS = metricsType<UnitMetrics>('UnitMetrics', 'units')
 
 const SUBJECTS: Readonly<Record<string, UsageTable>> = {
   machines: {
@@ -221,14 +219,14 @@ function memberUsage(references: readonly Reference[], words: readonly string[])
         throw isApiError(error, 404) && !/[./]/.test(word) ? unknownSubject(word) : error
       }),
     )
-    const all = (await Promise.all(lists)).flat().filter((member) => !isTerminal(member as Pod))
+    const all = (await Promise.all(lists)).flat().filter((member) => !(isOfType(member, PODS) && isTerminal(member)))
     const members = new Map(all.map((member) => [nameKey(member.metadata), member]))
     const namespaces = [...new Set(all.map(({ metadata }) => metadata.namespace))]
     const rows = namespaces.map((namespace) => (namespace ? readPods : readUnits)(session, { namespace, signal }))
     const usage = indexByName((await Promise.all(rows)).flat())
     return [...members].map(([key, member]) => {
       const { name, namespace } = member.metadata
-      const machine = namespace ? (member as Pod).spec.nodeName : holderOf(asUnit(member))
+      const machine = findMachineName(member)
       return { kind: member.kind, name, ...definedFields({ namespace, machine }), ...usage.get(key) }
     })
   }
@@ -242,6 +240,11 @@ function memberUsage(references: readonly Reference[], words: readonly string[])
       memoryText(used),
     ],
   }
+}
+
+function findMachineName(member: ApiObject): string | undefined {
+  if (isOfType(member, PODS)) return member.spec.nodeName
+  return isOfType(member, UNITS) ? holderOf(member) : undefined
 }
 
 function nameKey({ namespace = '', name }: { readonly namespace?: string | undefined; readonly name: string }): string {
@@ -258,9 +261,8 @@ async function readMachines({ api }: Session, { labelSelector, signal }: Selecti
     listObjects(api, MACHINES, selection),
     listObjects(api, NODE_METRICS, selection),
   ])
-  const loads = new Map(metrics.items.map((each) => [each.metadata.name, parseUsage(each as unknown as NodeMetrics)]))
-  return machines.items.map((machine) => {
-    const { metadata, status } = machine as unknown as Machine
+  const loads = new Map(metrics.items.map((each) => [each.metadata.name, parseUsage(each)]))
+  return machines.items.map(({ metadata, status }) => {
     const { cpu, memoryBytes } = loads.get(metadata.name) ?? {}
     const share = (used: number | undefined, of: unknown) =>
       used === undefined ? undefined : Math.round((100 * used) / quantityNumber(of))
@@ -277,7 +279,7 @@ async function readMachines({ api }: Session, { labelSelector, signal }: Selecti
 
 async function readUnits({ api }: Session, { namespace: _, ...selection }: Selection): Promise<readonly UsageRow[]> {
   const { items } = await listObjects(api, UNIT_METRICS, selection)
-  return (items as unknown as UnitMetrics[]).map(({ metadata, machineName, tasks, ...load }) => ({
+  return items.map(({ metadata, machineName, tasks, ...load }) => ({
     name: metadata.name,
     machine: machineName,
     ...parseUsage(load),
@@ -287,7 +289,7 @@ async function readUnits({ api }: Session, { namespace: _, ...selection }: Selec
 
 async function readPods({ api }: Session, selection: Selection): Promise<readonly UsageRow[]> {
   const { items } = await listObjects(api, POD_METRICS, selection)
-  return (items as unknown as (PodMetrics & ApiObject)[]).map(({ metadata, containers }) => {
+  return items.map(({ metadata, containers }) => {
     const loads = containers.map(parseUsage)
     return {
       name: metadata.name,

@@ -1,6 +1,8 @@
 /** `flotilla version`. */
 import { existsSync } from 'node:fs'
 import { type KubeconfigChoice, locateKubeconfigs } from '../client/kubeconfig.ts'
+import { callRoute } from '../client/objects.ts'
+import { VERSION } from '../client/routes.ts'
 import { runClient, runLocalCommand, type Session } from '../client/session.ts'
 import type { Io } from '../terminal/io.ts'
 import type { OutputOptions } from '../terminal/options.ts'
@@ -36,8 +38,7 @@ export async function showVersion(io: Io, clientVersion: string, options: Versio
 
 async function readServerVersion(session: Session): Promise<ServerVersion> {
   const { api, signal } = session
-  const { value } = await api.request('GET', '/version', { signal })
-  const { gitVersion } = value as { readonly gitVersion: string }
+  const { gitVersion } = await callRoute(api, VERSION, { signal })
   const config = await api.refreshServers()
   const version = config?.serverVersion ?? null
   return { url: api.server, version, kubernetesVersion: gitVersion }

@@ -111,7 +111,7 @@ async function listEvents({ api, out, signal }: Session, object: ApiObject): Pro
   const list = await listObjects(api, EVENTS, { fieldSelector, namespace, signal }).catch(
     warnIfForbidden({ out }, 'Events are not shown'),
   )
-  const events = (list?.items ?? []) as unknown as readonly Readonly<Event>[]
+  const events = list?.items ?? []
   // Skip Events of an earlier object with the same name.
   const own = events.filter(({ involvedObject: { uid } }) => uid === undefined || uid === metadata.uid)
   return own.toSorted((a, b) => lastSeenMs(a) - lastSeenMs(b))

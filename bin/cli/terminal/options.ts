@@ -29,6 +29,11 @@ export interface OutputOptions {
 
 export const jsonOutputOption = (): Option => new Option('-o, --output <format>', 'output format').choices(['json'])
 
+/** The parser of a repeatable flag. */
+export function appendFlagValue(value: string, earlier: readonly string[] = []): string[] {
+  return [...earlier, value]
+}
+
 export function parsePort(text: string): number {
   if (!/^[1-9]\d{0,4}$/.test(text) || Number(text) > 65_535)
     throw new InvalidArgumentError('expected a port from 1 to 65535')

@@ -14,7 +14,7 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { type KubeconfigContent, renderKubeconfig, writeKubeconfig } from '../../../lib/client/kubeconfig.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import { MACHINES } from '../../../lib/client/resources.ts'
 import { MACHINE_SIGNER, SERVER_SIGNER } from '../../../lib/domain/access/bootstrap-token.ts'
 import type { JoinCredentials } from '../../../lib/domain/join/credentials.ts'
 import { findSourceAddress } from '../../../lib/os/external-address.ts'
@@ -34,6 +34,7 @@ import { errorMessage } from '../../../lib/util/errors.ts'
 import { requestCertificate } from '../../../node-agent/machine/certificate.ts'
 import { openApi } from '../../cli/client/api.ts'
 import { loadKubeconfig } from '../../cli/client/kubeconfig.ts'
+import { readObject } from '../../cli/client/objects.ts'
 import { describeFileError } from '../../cli/terminal/failure.ts'
 import { machineNameFor, machineNameOfHost } from '../machine-name.ts'
 import { verifyServer } from './verify-server.ts'
@@ -132,7 +133,7 @@ async function isAcceptedByFleet(
   const api = openApi({ kubeconfig }, {})
   try {
     if (selectPinnedCas(caHash, parseCertificates(api.caCertificate ?? '')).length === 0) return false
-    await typedClient(api).get(Machine, name, { signal })
+    await readObject(api, MACHINES, name, { signal })
     return api.server !== server.origin
   } catch {
     return false // the caller reports why the invitation's server failed

@@ -2,6 +2,7 @@
 import * as z from 'zod'
 import { CONTROL_PLANE_PATH, type ControlPlaneCredentials } from '../../../lib/domain/server-api/control-plane.ts'
 import { describeFailure, openApi } from '../../cli/client/api.ts'
+import { callRoute, type Route } from '../../cli/client/objects.ts'
 
 const Credentials = z.object({
   caCertificate: z.string(),
@@ -10,12 +11,13 @@ const Credentials = z.object({
   endpoints: z.array(z.string()).min(1),
 })
 
+const CREDENTIALS: Route<unknown> = { method: 'GET', path: `${CONTROL_PLANE_PATH}/credentials` }
+
 /** Requires an admin kubeconfig. Errors never include the response, which contains keys. */
 export async function fetchCredentials(kubeconfig: string): Promise<ControlPlaneCredentials> {
   const api = openApi({ kubeconfig }, process.env)
   try {
-    const { value } = await api.request('GET', `${CONTROL_PLANE_PATH}/credentials`)
-    const parsed = Credentials.safeParse(value)
+    const parsed = Credentials.safeParse(await callRoute(api, CREDENTIALS))
     if (!parsed.success) throw new Error('the response is not from a Flotilla server')
     return parsed.data
   } catch (cause) {

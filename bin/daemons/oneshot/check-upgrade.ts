@@ -2,19 +2,20 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../../crds/group.ts'
-import { Lease, Machine } from '../../../crds/index.ts'
+import { LEASES, MACHINES } from '../../../lib/client/resources.ts'
 import { parseServerUrl } from '../../../lib/client/server-addresses.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
 import { CONTROL_PLANE } from '../../../lib/domain/diagnosis/report.ts'
 import { listWorkloads } from '../../../lib/domain/upgrade/checks.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
 import { type FleetQueries, readCheckSettings, waitUntilHealthy } from '../../../node-agent/update/health-check.ts'
 import { openApi, openPinnedApi } from '../../cli/client/api.ts'
 import { assess } from '../../cli/client/diagnosis.ts'
+import { callRoute, type Route, readObject } from '../../cli/client/objects.ts'
 import type { CommandContext, Session } from '../../cli/client/session.ts'
 
 type Reader = Pick<Session, 'api' | 'signal'>
 
+const READINESS: Route<unknown> = { method: 'GET', path: '/readyz' }
 /** Shorter than the limit of a gate, because a canceled request does not cause a failover. */
 const PING_TIMEOUT_MS = 8_000
 
@@ -30,19 +31,18 @@ export async function checkUpgrade(directory: string, { signal, print }: Command
 
 function createFleetQueries(reader: Reader, machineName: string | undefined): FleetQueries {
   const { api, signal } = reader
-  const client = typedClient(api)
   return {
-    getMachine: (name) => client.get(Machine, name, { signal }),
-    getLease: (name) => client.get(Lease, name, { namespace: MACHINE_LEASES, signal }),
+    getMachine: (name) => readObject(api, MACHINES, name, { signal }),
+    getLease: (name) => readObject(api, LEASES, name, { namespace: MACHINE_LEASES, signal }),
     listWorkloads: () => listWorkloads(api, machineName, signal),
     pingServer: async (deadline) =>
-      void (await api.request('GET', '/readyz', { signal: deadline, timeoutMs: PING_TIMEOUT_MS })),
+      void (await callRoute(api, READINESS, { signal: deadline, timeoutMs: PING_TIMEOUT_MS })),
     findLeaderProblem: async () => {
       try {
         const [leader] = await assess(reader, [{ kind: CONTROL_PLANE, name: 'leader' }])
         if (leader?.cause) return leader.cause.message
         // The diagnosis tolerates an election, but the new controllers may never win it.
-        const { spec } = await client.get(Lease, CONTROLLERS_LEASE, { namespace: 'default', signal })
+        const { spec } = await readObject(api, LEASES, CONTROLLERS_LEASE, { namespace: 'default', signal })
         return spec?.holderIdentity ? undefined : 'the controllers have not elected a leader'
       } catch (error) {
         return String(error)

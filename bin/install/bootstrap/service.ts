@@ -1,5 +1,6 @@
 /** Starts flotilla-bootstrap.service and follows its progress, for cloud-configs and `flotilla join`. */
-import { setTimeout as delay } from 'node:timers/promises'
+
+import { waitFor } from '../../../lib/async/wait-for.ts'
 import { formatBootstrapUrl, parseBootstrapUrl } from '../../../lib/domain/join/bootstrap-url.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
 import { type InstallContext, installBootstrap, type Settings } from '../install.ts'
@@ -60,13 +61,15 @@ export async function waitForBootstrap(url: string, session: InstallContext, tim
   const directory = stateDirectory(DATA_DIR, parseBootstrapUrl(url))
   if ((await hasJoined(url)) || (await isMemberOfAnotherFleet(url))) return true
   const endMs = performance.now() + timeoutMs
-  for (let last: string | undefined; ; ) {
+  let lastMessage: string | undefined
+  const check = async (): Promise<boolean | undefined> => {
     const progress = await readProgress(directory)
     if (progress?.phase === 'failed') throw new BootstrapFailedError(progress.message)
-    if (progress !== undefined && progress.message !== last) await session.print(progress.message)
-    last = progress?.message
+    if (progress !== undefined && progress.message !== lastMessage) await session.print(progress.message)
+    lastMessage = progress?.message
     if (progress?.phase === 'ready') return true
-    if (performance.now() >= endMs) return false
-    await delay(POLL_MS, undefined, { signal: session.signal })
+    return performance.now() >= endMs ? false : undefined
   }
+  const { signal } = session
+  return await waitFor(check, { what: 'the bootstrap', timeoutMs: Number.POSITIVE_INFINITY, everyMs: POLL_MS, signal })
 }

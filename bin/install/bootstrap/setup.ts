@@ -14,6 +14,8 @@ import { expiresWithin, readCertificate } from '../../../lib/pki/certificates.ts
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { RequestDenied } from '../../../node-agent/machine/certificate.ts'
+import { callRoute } from '../../cli/client/objects.ts'
+import { VERSION } from '../../cli/client/routes.ts'
 import { join } from '../../daemons/join/join.ts'
 import { machineNameOfHost } from '../../daemons/machine-name.ts'
 import { type InstallContext, installAgent, installServer, removeSetting } from '../install.ts'
@@ -83,7 +85,7 @@ async function startServer(host: Host): Promise<string | undefined> {
     const listen = formatAddress({ host: address, port: API_PORT })
     await host.report(`next: flotilla server --store etcd ${mode} --listen ${listen} --data-dir ${dataDir}`)
     if (!existsSync(joinPath(dataDir, 'kubeconfig'))) return undefined
-    await withLocalApi(dataDir, (api) => api.request('GET', '/version', { signal }))
+    await withLocalApi(dataDir, (api) => callRoute(api, VERSION, { signal }))
   }
   return `this host is a server at ${address}`
 }

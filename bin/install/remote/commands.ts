@@ -3,12 +3,10 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { runClient, runLocalCommand, withExamples, withKubeconfig } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
-import { parsePodCidr, parsePort, serviceCidrOption } from '../../cli/terminal/options.ts'
+import { appendFlagValue, parsePodCidr, parsePort, serviceCidrOption } from '../../cli/terminal/options.ts'
 import { parseLeaseDuration } from '../../daemons/flags.ts'
 import { parseAdvertiseHost } from '../../daemons/server-flags.ts'
 import { IGNORABLE_CHECKS } from './checks/finding.ts'
-
-const repeatable = (value: string, previous: readonly string[] = []) => [...previous, value]
 
 export function addMachineSetupCommands(machine: Command, io: Io): void {
   addInit(machine, io)
@@ -88,10 +86,10 @@ function withSetupOptions(command: Command): Command {
       'machine lease of the hosts that join, 2s to 5m (default: that of the fleet, or 8s for a new one)',
       parseLeaseDuration,
     )
-    .option('--package <file>', 'the .deb, once per architecture (default: those in dist/package)', repeatable)
+    .option('--package <file>', 'the .deb, once per architecture (default: those in dist/package)', appendFlagValue)
     .option('--advertise-host <host>', "in a new fleet, the first host's address for the others", parseAdvertiseHost)
     .option('-F, --ssh-config <file>', 'SSH configuration file (default: that of ssh)')
-    .option('-o, --ssh-option <option>', 'an option for ssh, such as IdentityFile=key; repeatable', repeatable)
+    .option('-o, --ssh-option <option>', 'an option for ssh, such as IdentityFile=key; repeatable', appendFlagValue)
     .option('--sudo-password-file <file>', 'file whose first line is the sudo password (default: prompt)')
     .option('--lock-timeout <duration>', 'how long to wait for another package manager on a host', '5m')
     .option('--dry-run', 'only check the hosts')

@@ -1,6 +1,6 @@
 /** Checks the managed etcd after servers have joined. */
-import { setTimeout as delay } from 'node:timers/promises'
 import * as z from 'zod'
+import { waitFor } from '../../../lib/async/wait-for.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { formatCondition } from '../../cli/terminal/condition.ts'
 import { plain } from '../../cli/terminal/output.ts'
@@ -25,12 +25,15 @@ export async function waitForEtcd(
   signal: AbortSignal,
   intervalMs = INTERVAL_MS,
 ): Promise<string> {
-  let status = await readStatus(flotilla)
-  for (let attempt = 1; attempt < ATTEMPTS; attempt++) {
-    if (status !== undefined && allVotersRespond(status)) break
-    await delay(intervalMs, undefined, { signal })
-    status = await readStatus(flotilla)
+  let attempts = 0
+  const check = async (): Promise<{ readonly status: ClusterStatus | undefined } | undefined> => {
+    const status = await readStatus(flotilla)
+    attempts++
+    const isHealthy = status !== undefined && allVotersRespond(status)
+    return isHealthy || attempts === ATTEMPTS ? { status } : undefined
   }
+  const wait = { what: 'etcd', timeoutMs: Number.POSITIVE_INFINITY, everyMs: intervalMs, signal }
+  const { status } = await waitFor(check, wait)
   if (status === undefined) {
     const report = await flotilla('cluster', 'status').catch(errorMessage)
     throw new Error(`the servers are unhealthy: run "flotilla etcd status"\n${report}`)

@@ -13,6 +13,8 @@ import { openPinnedApi } from '../../cli/client/api.ts'
 import { type KubeconfigChoice, locateKubeconfigs } from '../../cli/client/kubeconfig.ts'
 import { readKubeconfigFile } from '../../cli/client/kubeconfig-files.ts'
 import { loadManagedKubeconfig } from '../../cli/client/managed-kubeconfig.ts'
+import { callRoute } from '../../cli/client/objects.ts'
+import { VERSION } from '../../cli/client/routes.ts'
 import { ADMIN_KUBECONFIG, type Host } from './host.ts'
 import { resolveHostname, type SshContext } from './ssh.ts'
 
@@ -80,7 +82,10 @@ function withServerHost(kubeconfig: string, host: string): string {
 
 async function isServerReachable(kubeconfig: string, { env, signal }: SshContext): Promise<boolean> {
   const api = openPinnedApi({ kubeconfig }, env)
-  const response = await api.request('GET', '/version', { signal }).catch(() => undefined)
+  const isReachable = await callRoute(api, VERSION, { signal }).then(
+    () => true,
+    () => false,
+  )
   await api.close()
-  return response !== undefined
+  return isReachable
 }

@@ -3,24 +3,24 @@
  * Only the controller contacts the provider, which the user's workstation may be unable to reach.
  */
 import { randomUUID } from 'node:crypto'
-import { DNSName, type DNSNameReason } from '../../../../crds/dns/dns-name.ts'
+import type { DNSName, DNSNameReason } from '../../../../crds/dns/dns-name.ts'
 import { parseTimeoutMs } from '../../../../crds/kind/duration.ts'
-import { waitFor } from '../../../../lib/async/wait-for.ts'
 import { retryOnConflict } from '../../../../lib/client/conflicts.ts'
 import { DNS_NAMES } from '../../../../lib/client/resources.ts'
-import { typedClient } from '../../../../lib/client/typed-client.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { sameJson } from '../../../../lib/encoding/same-json.ts'
 import { withDeadline } from '../../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import { requireFeature } from '../../client/fleet-info.ts'
+import { follow } from '../../client/follow.ts'
+import { createObject, readObject, readObjectIfExists, updateObject } from '../../client/objects.ts'
 import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { CommandFailure } from '../../terminal/failure.ts'
 import { printable } from '../../terminal/output.ts'
 import { type Change, type NameOptions, prepareChanges, type Spec } from './changes.ts'
 import { deleteKey, deleteOwnedKey, listKeyPermissions, setKeyOwner, storeKey } from './keys.ts'
-import { findName, POLL_MS, parseHostName } from './names.ts'
+import { findName, parseHostName } from './names.ts'
 import { deleteName } from './remove.ts'
 
 export interface AddOptions extends NameOptions {
@@ -84,7 +84,7 @@ async function check(session: Session, change: Change, attempt: Attempt): Promis
   if (newKey !== undefined) await storeKey(session, spec.secretRef, newKey)
   const stored = previous
     ? await updateSpec(session, host, () => spec)
-    : await typedClient(api).create(DNSName, { metadata: { name: host }, spec }, { signal })
+    : await createObject(api, DNS_NAMES, { metadata: { name: host }, spec }, { signal })
   if (newKey !== undefined) await setKeyOwner(session, stored)
   const { otherOwnerID } = await awaitStatus(session, host, attempt)
   if (attempt.takeOver && otherOwnerID !== undefined)
@@ -114,22 +114,29 @@ async function awaitSuccess(
 }
 
 function updateSpec({ api, signal }: Session, host: string, edit: (current: Spec) => Spec): Promise<DNSName> {
-  const client = typedClient(api)
   return retryOnConflict(CONFLICT_ATTEMPTS, async () => {
-    const current = await client.get(DNSName, host, { signal })
-    return await client.update(DNSName, { ...current, spec: edit(current.spec) }, { signal })
+    const current = await readObject(api, DNS_NAMES, host, { signal })
+    return await updateObject(api, DNS_NAMES, { ...current, spec: edit(current.spec) }, { signal })
   })
 }
 
 function awaitStatus(session: Session, host: string, attempt: Attempt): Promise<NonNullable<DNSName['status']>> {
-  const readCurrentStatus = async (): Promise<DNSName['status']> => {
-    const name = await findName(session, host)
-    if (name?.spec.syncRequest !== attempt.syncRequest)
-      throw new Error('another client has changed or removed the name')
-    return name.status?.observedGeneration === name.metadata.generation ? name.status : undefined
-  }
-  const what = 'the controllers have not checked the records (see "flotilla status")'
-  return waitFor(readCurrentStatus, { what, timeoutMs: attempt.timeoutMs, everyMs: POLL_MS, signal: session.signal })
+  const { api, signal } = session
+  const { syncRequest, timeoutMs } = attempt
+  return follow(session, {
+    subject: `dnsname/${host}`,
+    read: async () => {
+      const name = await readObjectIfExists(api, DNS_NAMES, host, { signal })
+      if (name?.spec.syncRequest !== syncRequest) throw new Error('another client has changed or removed the name')
+      return name
+    },
+    check: ({ metadata, status }) => (status?.observedGeneration === metadata.generation ? status : undefined),
+    timeoutMs,
+    onTimeout: () => {
+      const state = 'the controllers have not checked the records (see "flotilla status")'
+      throw new Error(`${state}: timed out after ${timeoutMs} ms`)
+    },
+  })
 }
 
 /** Has its own signal, so that it also runs after Ctrl-C. */

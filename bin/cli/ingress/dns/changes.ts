@@ -1,17 +1,17 @@
 /** Turns the arguments of `flotilla ingress dns add` into specs, and validates all of them before anything is stored. */
 
-import { DNSName, MAX_TTL_SECONDS } from '../../../../crds/dns/dns-name.ts'
-import { INGRESS_CLASSES } from '../../../../lib/client/resources.ts'
-import { typedClient } from '../../../../lib/client/typed-client.ts'
+import { type DNSName, MAX_TTL_SECONDS } from '../../../../crds/dns/dns-name.ts'
+import { DNS_NAMES, INGRESS_CLASSES } from '../../../../lib/client/resources.ts'
 import { CREDENTIALS, parseToken, parseTsigKey } from '../../../../lib/domain/acme/credentials.ts'
 import { findZone, isInDomain, parseServer, readZones } from '../../../../lib/domain/acme/zones.ts'
 import { DEFAULT_TTL_SECONDS } from '../../../../lib/domain/dns/provider.ts'
-import { CLASS_NAME, type IngressClass } from '../../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME } from '../../../../lib/domain/ingress/class.ts'
+import { createObject } from '../../client/objects.ts'
 import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { readKeyFile } from '../acme.ts'
 import { chooseProvider, type ZoneOptions } from '../acme-zones.ts'
-import { findObject } from '../objects.ts'
+import { readBuiltInClass } from '../objects.ts'
 import { isKeyStored, newSecretRef } from './keys.ts'
 import { findName, parseHostName } from './names.ts'
 
@@ -50,8 +50,7 @@ export async function prepareChanges(
     const known = previous?.spec ?? (await findAcmeAccess(session, host, options))
     const access = chooseAccess(options, known, newKey)
     const spec: Spec = { ttlSeconds: DEFAULT_TTL_SECONDS, ...previous?.spec, ...access, ...parseSettings(options) }
-    if (!previous)
-      await typedClient(api).create(DNSName, { metadata: { name: host }, spec }, { isDryRun: true, signal })
+    if (!previous) await createObject(api, DNS_NAMES, { metadata: { name: host }, spec }, { isDryRun: true, signal })
     changes.push({ host, previous, spec, newKey })
   }
   return changes
@@ -62,7 +61,7 @@ async function findAcmeAccess(session: Session, host: string, options: NameOptio
   if (options.keyFile !== undefined && chooseProvider(options, undefined) !== undefined) return undefined
   const alternative = 'Instead of using an ACME zone, you can specify --key-file with --rfc2136 or --cloudflare.'
   await requirePermissions(session, [permissionFor('get', INGRESS_CLASSES, { name: CLASS_NAME })], alternative)
-  const ingressClass = await findObject<IngressClass>(session, INGRESS_CLASSES, CLASS_NAME)
+  const ingressClass = await readBuiltInClass(session)
   const zones = readZones(ingressClass?.metadata)
   // A zone may consist of only the host's challenge name.
   const containing = zones.filter(({ name }) => isInDomain(host, name))

@@ -1,13 +1,12 @@
 /** Stores provider keys. Each key gets a new Secret, so that the previous one is kept until the new one has worked. */
 import { randomBytes } from 'node:crypto'
 import { DNS_SECRET_NAMESPACE, type DNSName } from '../../../../crds/dns/dns-name.ts'
-import { Secret } from '../../../../crds/kubernetes/index.ts'
+import type { Secret } from '../../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
 import { SECRETS } from '../../../../lib/client/resources.ts'
-import { typedClient } from '../../../../lib/client/typed-client.ts'
+import { createObject, deleteObject, patchObject, readObjectIfExists } from '../../client/objects.ts'
 import { type Permission, permissionFor } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
-import { findObject } from '../objects.ts'
 
 type SecretRef = DNSName['spec']['secretRef']
 
@@ -23,8 +22,8 @@ export function newSecretRef(): SecretRef {
 }
 
 /** Undefined if the name uses the Secret of the ACME zones, or one that the user has created. */
-async function findOwnedSecret(session: Session, { metadata, spec }: DNSName): Promise<Secret | undefined> {
-  const secret = await findObject<Secret>(session, SECRETS, spec.secretRef.name, namespace)
+async function findOwnedSecret({ api, signal }: Session, { metadata, spec }: DNSName): Promise<Secret | undefined> {
+  const secret = await readObjectIfExists(api, SECRETS, spec.secretRef.name, { namespace, signal })
   return secret?.metadata.ownerReferences?.some(({ uid }) => uid === metadata.uid) ? secret : undefined
 }
 
@@ -35,18 +34,18 @@ export async function isKeyStored(session: Session, name: DNSName, key: string):
 
 export async function storeKey({ api, signal }: Session, ref: SecretRef, key: string): Promise<void> {
   const secret = { metadata: { name: ref.name, namespace }, data: { [ref.key]: encode(key) } }
-  await typedClient(api).create(Secret, secret, { signal })
+  await createObject(api, SECRETS, secret, { signal })
 }
 
-/** Has the Secret deleted with the DNSName, also by `kubectl delete`. */
+/** Makes the garbage collector delete the Secret with the DNSName, also after `kubectl delete`. */
 export async function setKeyOwner({ api, signal }: Session, owner: DNSName): Promise<void> {
   const { apiVersion, kind, metadata, spec } = owner
   const body = { metadata: { ownerReferences: [{ apiVersion, kind, name: metadata.name, uid: metadata.uid }] } }
-  await typedClient(api).patch(Secret, spec.secretRef.name, { namespace, type: 'merge', body, signal })
+  await patchObject(api, SECRETS, spec.secretRef.name, { namespace, body, signal })
 }
 
 export async function deleteKey({ api, signal }: Session, ref: SecretRef): Promise<void> {
-  await typedClient(api).delete(Secret, ref.name, { namespace, signal }).catch(ignoreApiError(404))
+  await deleteObject(api, SECRETS, ref.name, { namespace, signal }).catch(ignoreApiError(404))
 }
 
 export async function deleteOwnedKey(session: Session, name: DNSName): Promise<void> {

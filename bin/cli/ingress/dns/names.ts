@@ -3,11 +3,10 @@ import { isIP } from 'node:net'
 import { domainToASCII } from 'node:url'
 import { checkHostName, type DNSName } from '../../../../crds/dns/dns-name.ts'
 import { DNS_NAMES } from '../../../../lib/client/resources.ts'
+import { readObjectIfExists } from '../../client/objects.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
-import { findObject } from '../objects.ts'
 
-export const POLL_MS = 250
 const RETRY_MS = 30_000
 
 /** Returns the name in lowercase Punycode, without a trailing dot. */
@@ -20,7 +19,7 @@ export function parseHostName(written: string): string {
 }
 
 /** Undefined if the name is not maintained. */
-export function findName(session: Session, host: string): Promise<DNSName | undefined> {
+export function findName({ api, signal }: Session, host: string): Promise<DNSName | undefined> {
   const untilMs = performance.now() + RETRY_MS
-  return retryTransient(session.signal, () => findObject<DNSName>(session, DNS_NAMES, host), { untilMs })
+  return retryTransient(signal, () => readObjectIfExists(api, DNS_NAMES, host, { signal }), { untilMs })
 }

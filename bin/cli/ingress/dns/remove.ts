@@ -1,14 +1,14 @@
 /** `flotilla ingress dns remove`: deletes DNSNames and their keys. */
-import { DNSName } from '../../../../crds/dns/dns-name.ts'
-import { waitFor } from '../../../../lib/async/wait-for.ts'
+import type { DNSName } from '../../../../crds/dns/dns-name.ts'
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
 import { DNS_NAMES } from '../../../../lib/client/resources.ts'
-import { typedClient } from '../../../../lib/client/typed-client.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { requireFeature } from '../../client/fleet-info.ts'
+import { follow, readerOf } from '../../client/follow.ts'
+import { deleteObject } from '../../client/objects.ts'
 import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
-import { findName, POLL_MS, parseHostName } from './names.ts'
+import { findName, parseHostName } from './names.ts'
 
 /** Covers a running sync and the release, even if the provider does not respond. */
 const RELEASE_TIMEOUT_MS = 90_000
@@ -39,12 +39,17 @@ export async function removeNames(session: Session, written: readonly string[]):
 /** Waits for the controller, which needs the key to remove the fleet's TXT records. */
 export async function deleteName(session: Session, { metadata }: DNSName): Promise<void> {
   const { api, signal } = session
-  const { name: host, uid = '' } = metadata
-  await typedClient(api).delete(DNSName, host, { uid, signal }).catch(ignoreApiError(404))
-  const checkGone = async (): Promise<true | undefined> => {
-    const current = await findName(session, host)
-    return current?.metadata.uid === uid ? undefined : true
-  }
-  const what = `the controllers have not released ${host} yet (see "flotilla status")`
-  await waitFor(checkGone, { what, timeoutMs: RELEASE_TIMEOUT_MS, everyMs: POLL_MS, signal })
+  const { name: host, uid } = metadata
+  await deleteObject(api, DNS_NAMES, host, { preconditions: { uid }, signal }).catch(ignoreApiError(404))
+  await follow<DNSName, void>(session, {
+    subject: `dnsname/${host}`,
+    read: readerOf(session, DNS_NAMES, { metadata }),
+    check: () => undefined,
+    onDeleted: () => undefined,
+    timeoutMs: RELEASE_TIMEOUT_MS,
+    onTimeout: () => {
+      const state = `the controllers have not released ${host} yet (see "flotilla status")`
+      throw new Error(`${state}: timed out after ${RELEASE_TIMEOUT_MS} ms`)
+    },
+  })
 }

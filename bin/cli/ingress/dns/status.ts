@@ -3,11 +3,11 @@ import type { DNSName } from '../../../../crds/dns/dns-name.ts'
 import { DNS_NAMES } from '../../../../lib/client/resources.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { requireFeature } from '../../client/fleet-info.ts'
+import { listObjects } from '../../client/objects.ts'
 import type { Session } from '../../client/session.ts'
 import type { OutputOptions } from '../../terminal/options.ts'
 import { printable } from '../../terminal/output.ts'
 import { tablePrinter } from '../../terminal/table.ts'
-import { listAll } from '../objects.ts'
 
 interface Summary extends Pick<DNSName['spec'], 'provider' | 'server' | 'ttlSeconds'> {
   readonly name: string
@@ -21,9 +21,9 @@ const COLUMNS = ['name', 'status', 'addresses', 'withdrawn', 'provider', 'ttl'].
 const PENDING = { reason: 'Pending', message: 'the controllers have not checked the current settings yet' }
 
 export async function showNames(session: Session, { output }: OutputOptions): Promise<void> {
-  const { out } = session
+  const { api, out, signal } = session
   await requireFeature(session, 'DNSNames')
-  const summaries = (await listAll<DNSName>(session, DNS_NAMES)).map(summarize)
+  const summaries = (await listObjects(api, DNS_NAMES, { signal })).items.map(summarize)
   if (output === 'json') return await out.json(summaries)
   if (summaries.length === 0) return out.note('the fleet maintains no names; add one with "flotilla ingress dns add"')
   const rows = summaries.map(({ name, status, addresses, withdrawn, provider, ttlSeconds }) => ({

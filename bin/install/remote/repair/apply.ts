@@ -1,6 +1,6 @@
 /** Returns servers that are down to their etcd cluster. Uses only commands that a host with 0.4.0 also has. */
-import { setTimeout as delay } from 'node:timers/promises'
 import { limiter } from '../../../../lib/async/limiter.ts'
+import { waitFor } from '../../../../lib/async/wait-for.ts'
 import { listMemberHosts } from '../../../../lib/domain/server-api/membership.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import type { Candidate } from '../candidate.ts'
@@ -63,13 +63,15 @@ async function startServer(
   const starting = action === 'move' ? moveServer(server, context) : checkServer(server, context)
   const startError = await starting.then(() => undefined, errorMessage)
   const deadlineMs = performance.now() + START_TIMEOUT_MS
-  for (;;) {
+  const check = async (): Promise<{ readonly repair: Repair | undefined } | undefined> => {
     const repair = await diagnoseServer(server.host, fleet, startError)
-    if (repair === undefined || repair.action === 'rejoin') return repair
+    if (repair === undefined || repair.action === 'rejoin') return { repair }
     if (startError !== undefined) throw new Error(startError)
     if (performance.now() > deadlineMs) throw new Error(`${repair.cause}: see "journalctl -u flotilla-server" on it`)
-    await delay(POLL_MS, undefined, { signal: context.signal })
+    return undefined
   }
+  const wait = { what: 'the server', timeoutMs: Number.POSITIVE_INFINITY, everyMs: POLL_MS, signal: context.signal }
+  return (await waitFor(check, wait)).repair
 }
 
 async function moveServer({ host, address }: Candidate, context: SetupContext): Promise<void> {
