@@ -16,6 +16,6 @@ export const TEXT_FORMATS = {
 
 /**
  * An array lists the possible values. `text` is any string, whose form the key's description gives. The schema of a
- * `json` value is in json-schemas.ts or json-guards.ts.
+ * `json` value is in the directory json.
  */
 export type ValueFormat = keyof typeof TEXT_FORMATS | 'text' | 'json' | readonly string[]

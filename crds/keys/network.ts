@@ -7,10 +7,10 @@ export const PORT_CLAIMS = 'flotilla.dev/port-claims'
 export const ALLOWED_PORTS = 'flotilla.dev/allowed-ports'
 export const SERVICE_CIDR_ANNOTATION = 'flotilla.dev/service-cidr'
 export const ALLOW_OVERLAP_ANNOTATION = 'flotilla.dev/allow-service-range-overlap'
-export const HOST_ADDRESSES_ANNOTATION = 'flotilla.dev/host-addresses'
+export const HOST_ADDRESSES = 'flotilla.dev/host-addresses'
 export const BOOT_ANNOTATION = 'flotilla.dev/boot'
 /** An agent that does not set it ignores a pending switch. */
-export const APPLIED_BACKEND_ANNOTATION = 'flotilla.dev/applied-backend'
+export const APPLIED_BACKEND = 'flotilla.dev/applied-backend'
 /** Agents before version 0.3 do not set it. */
 export const WIREGUARD_SUPPORT = 'flotilla.dev/wireguard'
 export const PENDING_SWITCH_ANNOTATION = 'flotilla.dev/pending-switch'
@@ -52,7 +52,7 @@ export function declareNetworkKeys(): KeyDeclaration[] {
       'Accepts that a network of the machine overlaps the range of cluster IPs.',
     ),
     annotation(
-      HOST_ADDRESSES_ANNOTATION,
+      HOST_ADDRESSES,
       { on: ['Subnet'], writers: ['agent'], value: 'list', undo: 'restore' },
       "On a lease: the machine's own addresses within the range of cluster IPs.",
     ),
@@ -62,7 +62,7 @@ export function declareNetworkKeys(): KeyDeclaration[] {
       "On a lease: an identifier of the machine's boot and its time, separated by a space.",
     ),
     annotation(
-      APPLIED_BACKEND_ANNOTATION,
+      APPLIED_BACKEND,
       { on: ['Subnet'], writers: ['agent'], value: 'text', undo: 'restore' },
       'On a lease: the backend that the machine uses, such as `vxlan:8472`.',
     ),

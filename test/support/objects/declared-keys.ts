@@ -2,9 +2,15 @@
 import type { KeyDeclaration } from '../../../crds/keys/declaration.ts'
 import { TEXT_FORMATS } from '../../../crds/keys/formats.ts'
 import { findDeclarations } from '../../../crds/keys/index.ts'
-import * as guards from '../../../crds/keys/json-guards.ts'
-import type { JsonKey } from '../../../crds/keys/json-key.ts'
-import * as schemas from '../../../crds/keys/json-schemas.ts'
+import * as acme from '../../../crds/keys/json/acme.ts'
+import * as backups from '../../../crds/keys/json/backups.ts'
+import * as compose from '../../../crds/keys/json/compose.ts'
+import * as containers from '../../../crds/keys/json/containers.ts'
+import * as guards from '../../../crds/keys/json/guards.ts'
+import * as images from '../../../crds/keys/json/images.ts'
+import type { JsonKey } from '../../../crds/keys/json/key.ts'
+import * as server from '../../../crds/keys/json/server.ts'
+import * as workloads from '../../../crds/keys/json/workloads.ts'
 import type { Metadata } from '../../../crds/kind/kind.ts'
 
 type KeyedMetadata = Pick<Metadata, 'annotations' | 'labels' | 'finalizers'>
@@ -15,7 +21,8 @@ export interface KeyedObject {
   readonly spec?: unknown
 }
 
-export const JSON_KEYS: readonly JsonKey<unknown>[] = Object.values({ ...guards, ...schemas }).filter(
+const JSON_EXPORTS = { ...acme, ...backups, ...compose, ...containers, ...guards, ...images, ...server, ...workloads }
+export const JSON_KEYS: readonly JsonKey<unknown>[] = Object.values(JSON_EXPORTS).filter(
   (exported) => typeof exported === 'object',
 )
 

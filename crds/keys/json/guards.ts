@@ -1,8 +1,8 @@
 /** The JSON values that are checked without zod, which the console's page and some commands must not load. */
-import type { Subnet } from '../subnet/subnet.ts'
-import { HOST_CLAIMS } from './ingress.ts'
-import { jsonKey } from './json-key.ts'
-import { PENDING_SWITCH_ANNOTATION, PORT_CLAIMS } from './network.ts'
+import type { Subnet } from '../../subnet/subnet.ts'
+import { HOST_CLAIMS } from '../ingress.ts'
+import { PENDING_SWITCH_ANNOTATION, PORT_CLAIMS } from '../network.ts'
+import { jsonKey } from './key.ts'
 
 function asRecord(value: unknown): Record<string, unknown> | undefined {
   const isRecord = typeof value === 'object' && value !== null && !Array.isArray(value)
