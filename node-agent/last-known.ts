@@ -1,8 +1,6 @@
-/** Persists the last applied state of fleet-wide objects, for a boot without a server. */
-import { mkdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { limiter } from '../lib/async/limiter.ts'
-import { removeDurable, writeDurable } from '../lib/os/durable-file.ts'
+import { looseJson, TEXT } from './records/formats.ts'
+import { openRecords } from './records/store.ts'
 
 export interface Checkpoint<T> {
   /** Undefined if nothing usable is stored. `validate` rejects damaged content by throwing or returning false. */
@@ -21,22 +19,16 @@ const MIN_WRITE_INTERVAL_MS = 60_000
 
 /** In `<dataDir>/agent/<name>.json`. */
 export function createCheckpoint<T>(dataDir: string, name: string, nowMs: () => number): Checkpoint<T> {
-  const directory = join(dataDir, 'agent')
-  const file = join(directory, `${name}.json`)
+  const file = openRecords(dataDir, 'checkpoint', TEXT).file(name)
   let written: { readonly text: string; readonly atMs: number } | undefined
   let isDamaged = false
   // A caller may have stopped waiting for an earlier write.
   const serialize = limiter(1)
   return {
     read: async (validate) => {
-      try {
-        const value = JSON.parse(await readFile(file, 'utf8')) as T
-        isDamaged = value === null || validate?.(value) === false
-        return isDamaged ? undefined : value
-      } catch (error) {
-        isDamaged = (error as NodeJS.ErrnoException).code !== 'ENOENT'
-        return undefined
-      }
+      const stored = await openRecords(dataDir, 'checkpoint', looseJson(validate)).file(name).inspect()
+      isDamaged = stored?.damage !== undefined
+      return stored?.value
     },
     isDamaged: () => isDamaged,
     save: (value, isFinal = false) =>
@@ -45,8 +37,7 @@ export function createCheckpoint<T>(dataDir: string, name: string, nowMs: () => 
         const text = JSON.stringify(value)
         if (written?.text !== text) {
           written = undefined
-          await mkdir(directory, { recursive: true, mode: 0o700 })
-          await writeDurable(file, text, 0o600)
+          await file.write(text)
         }
         written = { text, atMs: nowMs() }
         return true
@@ -54,7 +45,7 @@ export function createCheckpoint<T>(dataDir: string, name: string, nowMs: () => 
     remove: () =>
       serialize(async () => {
         written = undefined
-        await removeDurable(file)
+        await file.remove()
       }),
   }
 }

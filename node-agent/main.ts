@@ -48,6 +48,7 @@ import { DiskGuard } from './pressure/disk/guard.ts'
 import { guardRunnable } from './pressure/guard.ts'
 import { openOffenders } from './pressure/offenders.ts'
 import { Workloads } from './pressure/workloads.ts'
+import { removeLeftovers, setDamageLog } from './records/store.ts'
 import { restoreTestsRunnable } from './restore-tests/index.ts'
 import type { ActionEvent } from './server/action.ts'
 import { createDelegatedAccess } from './server/delegated-access.ts'
@@ -71,10 +72,12 @@ import { createPodsRunnable, createUnitsRunnable } from './workload-runnables.ts
  */
 export async function runAgent(options: AgentOptions): Promise<void> {
   const { client, name, driver, dataDir, renewal, leaseDurationMs = DEFAULT_LEASE_DURATION_MS, log, signal } = options
+  setDamageLog(log)
   const machineOptions = { ...options, machineName: name }
   const copies = createDataCopies(machineOptions)
   const pressure = await openPressureMonitor({ ...options, listCopies: copies.informer.list })
   await guardName(options)
+  await removeLeftovers(dataDir, Date.now()).catch((err: unknown) => log.debug({ err }, 'temporary files not removed'))
   const stopping = new AbortController()
   const manager = initialSubsystemState()
   const events = createRecorder({ client, component: 'flotilla-agent', podSource: 'kubelet', host: name, log })

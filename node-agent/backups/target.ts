@@ -23,7 +23,7 @@ import { requireMountedDisk } from '../data-copies/disks.ts'
 import { DOCKER_SOCKET, LABEL, openEngine } from '../pods/engine.ts'
 import { findMissingData, volumePath } from '../pods/volumes/presence.ts'
 import { runCommand } from '../server/command.ts'
-import { ledgerDirectory, readEntry } from '../state-copies/ledger.ts'
+import { readEntry } from '../state-copies/ledger.ts'
 import { locate } from '../state-copies/locate.ts'
 import { parseProcCgroup } from '../stats/cgroups.ts'
 import type { UnitDriver } from '../units/driver.ts'
@@ -169,7 +169,7 @@ async function unitTarget({ spec, status }: VolumeBackup, host: Host, signal: Ab
 
 /** The record can be a minute old, and a bare mount point or a recreated directory must not be saved as the copy. */
 async function requireCopyInPlace(copyName: string, { dataDir }: Host): Promise<void> {
-  const entry = await readEntry(ledgerDirectory(dataDir), copyName)
+  const entry = await readEntry(dataDir, copyName)
   // The controller has recorded this copy before the agent's upgrade.
   if (entry === undefined) return
   const { missing, suffix } = await locate(entry)

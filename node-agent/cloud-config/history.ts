@@ -1,11 +1,6 @@
-/**
- * Remembers what must not happen twice on a machine, and which directives must not happen at all. It is separate from
- * the record, which every file replaces and which version 0.2.0 rewrites after a rollback.
- */
-import { mkdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import * as z from 'zod'
-import { writeDurable } from '../../lib/os/durable-file.ts'
+import { json } from '../records/formats.ts'
+import { openRecord } from '../records/store.ts'
 import { hasRecord, readRecord } from './record.ts'
 
 const Stored = z.object({
@@ -16,7 +11,7 @@ const Stored = z.object({
 })
 type Stored = z.infer<typeof Stored>
 
-const FILE = 'cloud-config-history.json'
+const FORMAT = json(Stored, { indent: 2, endsWithNewline: true })
 
 export class History {
   readonly #dataDir: string
@@ -36,14 +31,11 @@ export class History {
 
   /** A record without a readable history means that the machine was provisioned earlier, so nothing runs again. */
   static async load(dataDir: string): Promise<History> {
-    const saved = await readFile(join(dataDir, FILE), 'utf8').catch(() => '')
-    try {
-      return new History(dataDir, Stored.parse(JSON.parse(saved)), saved)
-    } catch {
-      if (!hasRecord(dataDir)) return History.empty(dataDir)
-      const sha256 = (await readRecord(dataDir))?.sha256 ?? ''
-      return new History(dataDir, { earlier: { sha256, hasBooted: false, inactive: [] }, done: {} })
-    }
+    const stored = await openRecord(dataDir, 'cloudConfigHistory', FORMAT).read()
+    if (stored) return new History(dataDir, stored, FORMAT.stringify(stored))
+    if (!hasRecord(dataDir)) return History.empty(dataDir)
+    const sha256 = (await readRecord(dataDir))?.sha256 ?? ''
+    return new History(dataDir, { earlier: { sha256, hasBooted: false, inactive: [] }, done: {} })
   }
 
   /**
@@ -83,10 +75,9 @@ export class History {
   }
 
   async save(): Promise<void> {
-    const text = `${JSON.stringify(this.#stored, undefined, 2)}\n`
+    const text = FORMAT.stringify(this.#stored)
     if (text === this.#saved) return
-    await mkdir(this.#dataDir, { recursive: true, mode: 0o700 })
-    await writeDurable(join(this.#dataDir, FILE), text, 0o600)
+    await openRecord(this.#dataDir, 'cloudConfigHistory', FORMAT).write(this.#stored)
     this.#saved = text
   }
 }

@@ -1,11 +1,12 @@
 /** Records the last applied cloud-config in the data directory, and detects drift from it. */
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { lstat, mkdir, readFile } from 'node:fs/promises'
+import { lstat, readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import * as z from 'zod'
-import { writeDurable } from '../../lib/os/durable-file.ts'
+import { json, TEXT } from '../records/formats.ts'
+import { openRecord, type RecordFile } from '../records/store.ts'
 
 const CloudConfigRecord = z.object({
   source: z.string(),
@@ -24,24 +25,19 @@ type CloudConfigRecord = z.infer<typeof CloudConfigRecord>
 /** Bounds the size of the Machine's status. */
 const MAX_DRIFT_ENTRIES = 20
 
-const recordPath = (dataDir: string): string => join(dataDir, 'cloud-config.json')
-
-export const hasRecord = (dataDir: string): boolean => existsSync(recordPath(dataDir))
-
-/** Undefined if nothing was applied. */
-export async function readRecord(dataDir: string): Promise<CloudConfigRecord | undefined> {
-  const text = await readFile(recordPath(dataDir), 'utf8').catch(() => undefined)
-  if (text === undefined) return undefined
-  try {
-    return CloudConfigRecord.parse(JSON.parse(text))
-  } catch {
-    return undefined // corrupt: the next apply rewrites it
-  }
+function openRecordFile(dataDir: string): RecordFile<CloudConfigRecord> {
+  return openRecord(dataDir, 'cloudConfig', json(CloudConfigRecord, { indent: 2, endsWithNewline: true }))
 }
 
-export async function writeRecord(dataDir: string, record: CloudConfigRecord): Promise<void> {
-  await mkdir(dirname(recordPath(dataDir)), { recursive: true, mode: 0o700 })
-  await writeDurable(recordPath(dataDir), `${JSON.stringify(record, undefined, 2)}\n`, 0o600)
+export const hasRecord = (dataDir: string): boolean => existsSync(openRecordFile(dataDir).path)
+
+/** Undefined if nothing was applied. */
+export function readRecord(dataDir: string): Promise<CloudConfigRecord | undefined> {
+  return openRecordFile(dataDir).read()
+}
+
+export function writeRecord(dataDir: string, record: CloudConfigRecord): Promise<void> {
+  return openRecordFile(dataDir).write(record)
 }
 
 /** Covers a file's content and mode. */
@@ -92,12 +88,12 @@ export function cloudConfigWatch(
 }
 
 /** Separate from the record, which a cloud-config that one of the units applies would replace. */
-const ignitionPath = (dataDir: string): string => join(dataDir, 'ignition.sha256')
+const openIgnitionDigest = (dataDir: string): RecordFile<string> => openRecord(dataDir, 'ignition', TEXT)
 
 /** Whether the Ignition config with this digest has been applied completely. */
 export async function isIgnitionApplied(dataDir: string, sha256: string): Promise<boolean> {
-  return (await readFile(ignitionPath(dataDir), 'utf8').catch(() => '')).trim() === sha256
+  return (await openIgnitionDigest(dataDir).read())?.trim() === sha256
 }
 
 export const recordIgnition = (dataDir: string, sha256: string): Promise<void> =>
-  writeDurable(ignitionPath(dataDir), `${sha256}\n`, 0o600)
+  openIgnitionDigest(dataDir).write(`${sha256}\n`)

@@ -1,15 +1,17 @@
 /** Stores a copy's counter on the file system of its directory, without adding a file to that directory. */
 import { createHash } from 'node:crypto'
-import { mkdir, realpath, rm, stat } from 'node:fs/promises'
+import { realpath, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import * as z from 'zod'
 import { settlesWithin } from '../../lib/async/settles-within.ts'
 import type { Copy } from '../../lib/domain/data-copies/copies.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
-import { syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
-import { readTextIfExists } from '../../lib/os/files.ts'
+import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
+import { RECORD_TYPES } from '../records/catalog.ts'
+import { json } from '../records/formats.ts'
+import { openRecords, parseRecord, type RecordFile } from '../records/store.ts'
 import { isVolatile } from './disks.ts'
 
 const Entry = z.object({
@@ -27,12 +29,9 @@ export interface Counter {
   write(sequence: number): Promise<void>
 }
 
-interface Store {
-  read(): Promise<string | undefined>
-  write(text: string): Promise<void>
-  remove(): Promise<void>
-}
+type Store = Pick<RecordFile<Entry>, 'read' | 'write' | 'remove'>
 
+const FORMAT = json(Entry)
 const LIMITS = { timeoutMs: 10_000 }
 
 let changeDetections = 0
@@ -68,13 +67,13 @@ export async function openCounter(copy: Copy, path: string, dataDir: string): Pr
     diskStore = canStoreBeside ? storeBeside(name, realPath) : storeInAttribute(name, realPath)
   }
 
-  const entries = [await agentStore.read(), await diskStore?.read()].flatMap((text) => parseEntry(text) ?? [])
+  const entries = [await agentStore.read(), await diskStore?.read()].filter((entry) => entry !== undefined)
   const [stored] = entries.filter((entry) => entry.directory === directory).sort((a, b) => b.sequence - a.sequence)
   const write = async (sequence: number): Promise<void> => {
-    const text = JSON.stringify({ directory, sequence, time: new Date().toISOString() })
-    if (diskStore === undefined) return agentStore.write(text)
+    const entry = { directory, sequence, time: new Date().toISOString() }
+    if (diskStore === undefined) return agentStore.write(entry)
     // If the disk cannot store the counter, the agent's directory still reveals a rollback of the whole machine.
-    await diskStore.write(text).then(agentStore.remove, () => agentStore.write(text))
+    await diskStore.write(entry).then(agentStore.remove, () => agentStore.write(entry))
   }
   return { stored, write }
 }
@@ -96,42 +95,28 @@ function counterName({ metadata, status }: Copy, path: string): string {
   return createHash('sha256').update(`${metadata.name}\n${original}`).digest('hex').slice(0, 16)
 }
 
-function parseEntry(text: string | undefined): Entry | undefined {
-  try {
-    return Entry.parse(JSON.parse(text ?? ''))
-  } catch {
-    return undefined // a missing or damaged counter is written again
-  }
-}
-
 function storeOfAgent(name: string, dataDir: string): Store {
-  return storeInFile(join(dataDir, 'agent', 'copy-counters', name))
+  return openRecords(dataDir, 'copyCounter', FORMAT).file(name)
 }
 
 function storeBeside(name: string, directory: string): Store {
-  return storeInFile(join(dirname(directory), '.flotilla-counters', name))
-}
-
-function storeInFile(file: string): Store {
-  return {
-    read: () => readTextIfExists(file),
-    write: async (text) => {
-      const created = await mkdir(dirname(file), { recursive: true, mode: 0o700 })
-      if (created) await syncDirectory(dirname(created))
-      await writeDurable(file, text, 0o600)
-    },
-    remove: () => rm(file, { force: true }),
-  }
+  return openRecords(dirname(directory), 'adjacentCopyCounter', FORMAT).file(name)
 }
 
 /** Unprivileged containers cannot see the `trusted` namespace. The programs of the package attr may be absent. */
 function storeInAttribute(name: string, directory: string): Store {
   const attribute = `trusted.flotilla.${name}`
   return {
-    read: () => runOrThrow('getfattr', ['--only-values', '-n', attribute, directory], LIMITS).catch(() => undefined),
-    write: async (text) => {
+    read: async () => {
+      const text = await runOrThrow('getfattr', ['--only-values', '-n', attribute, directory], LIMITS).catch(
+        () => undefined,
+      )
+      if (text === undefined) return undefined
+      return parseRecord(`${directory} (${attribute})`, RECORD_TYPES.copyCounter, FORMAT, text).value
+    },
+    write: async (entry) => {
       if (changeDetections > 0) throw new Error('a backup or an export is checking for changes')
-      const writing = runOrThrow('setfattr', ['-n', attribute, '-v', text, directory], LIMITS)
+      const writing = runOrThrow('setfattr', ['-n', attribute, '-v', FORMAT.stringify(entry), directory], LIMITS)
       attributeWrites.add(writing)
       await writing.finally(() => attributeWrites.delete(writing))
       await syncDirectory(directory)

@@ -2,17 +2,17 @@
  * Records the disk on which each volume is stored, so that neither a bare mount point nor a blank disk is taken for the
  * volume. `agent/disks` has one file per mount point. It is read for every check, so deleting it retires the disk.
  */
-import { mkdir, stat } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { stat } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { keyedLimiter } from '../../lib/async/limiter.ts'
 import { isWithin } from '../../lib/domain/backups/state-directories.ts'
 import { readBootID } from '../../lib/os/boot.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
-import { removeDurable, syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
-import { listIfExists, readTextIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
+import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { findMountPoint, listMounts, type Mount, parseFstab, resolveLinks } from '../../lib/os/mount-points.ts'
+import { json } from '../records/formats.ts'
+import { openRecords, type RecordDirectory, type RecordFile } from '../records/store.ts'
 import { isBlank, readBirthTime } from './contents.ts'
 
 export interface DiskHost {
@@ -37,7 +37,6 @@ type DiskRecord = z.output<typeof DiskRecord>
 /** Mounts come and go there, and store nothing. Removable disks are mounted in /run/media. */
 const VOLATILE_PATH = /^\/(?:dev|proc|sys|run(?!\/media\/))(?:\/|$)/
 const TEMPORARY_MOUNTS = ['/tmp', '/var/tmp']
-const RECORD_SUFFIX = '.json'
 const STAT_TIMEOUT_MS = 10_000
 
 const exclusively = keyedLimiter()
@@ -74,7 +73,7 @@ async function findUnmounted(path: string, recorded: readonly string[], host: Di
 
   const steps: string[] = []
   if (configured.includes(mountPoint)) steps.push(`remove it from ${fstabPath}`)
-  if (recorded.includes(mountPoint)) steps.push(`run on that machine: rm ${recordPath(mountPoint, host)}`)
+  if (recorded.includes(mountPoint)) steps.push(`run on that machine: rm ${openDiskFile(mountPoint, host).path}`)
   return `the disk at ${mountPoint} is not mounted. Mount it or, if it is retired, ${steps.join(' and ')}`
 }
 
@@ -88,15 +87,15 @@ async function findBlankDisk(path: string, host: DiskHost): Promise<string | und
   const realPath = await resolveLinks(path)
   const disk = await findDisk(realPath, host)
   if (disk === undefined) return undefined
-  const file = recordPath(disk.mountPoint, host)
-  for (const [usedPath, expected] of Object.entries(await readRecord(file))) {
+  const file = openDiskFile(disk.mountPoint, host)
+  for (const [usedPath, expected] of Object.entries((await file.read()) ?? {})) {
     if (!isWithin(realPath, usedPath) || !(await isBlank(usedPath))) continue
     const actual = await identify(disk)
     const isClearedByBoot = expected.bootID !== undefined && expected.bootID !== actual.bootID
     if (isClearedByBoot || isDeepStrictEqual(expected, actual)) continue
     return (
       `a different disk is mounted at ${disk.mountPoint}, and has no files in ${usedPath}. ` +
-      `Mount the previous disk, copy its files or, if it is retired, run on that machine: rm ${file}`
+      `Mount the previous disk, copy its files or, if it is retired, run on that machine: rm ${file.path}`
     )
   }
   return undefined
@@ -107,16 +106,16 @@ export async function recordDisk(path: string, host: DiskHost): Promise<void> {
   const realPath = await resolveLinks(path)
   const disk = await findDisk(realPath, host)
   if (disk === undefined) return
-  const file = recordPath(disk.mountPoint, host)
-  await exclusively(file, async () => {
-    const record = await readRecord(file)
+  const file = openDiskFile(disk.mountPoint, host)
+  await exclusively(file.path, async () => {
+    const record = (await file.read()) ?? {}
     if (record[realPath]?.birthTime === (await readBirthTime(disk.mountPoint))) return
     const actual = await identify(disk)
     for (const [usedPath, expected] of Object.entries(record)) {
       const isDeleted = isDeepStrictEqual(expected, actual) && (await readBirthTime(usedPath)) === undefined
       if (isDeleted) delete record[usedPath]
     }
-    if (await isStillMounted(realPath, disk, actual, host)) await writeRecord(file, { ...record, [realPath]: actual })
+    if (await isStillMounted(realPath, disk, actual, host)) await file.write({ ...record, [realPath]: actual })
   })
 }
 
@@ -132,10 +131,10 @@ export async function forgetPath(path: string, host: DiskHost): Promise<void> {
   const realPath = await resolveLinks(path)
   const disk = await findDisk(realPath, host)
   if (disk === undefined) return
-  const file = recordPath(disk.mountPoint, host)
-  await exclusively(file, async () => {
-    const { [realPath]: _, ...others } = await readRecord(file)
-    await (Object.keys(others).length > 0 ? writeRecord(file, others) : removeDurable(file))
+  const file = openDiskFile(disk.mountPoint, host)
+  await exclusively(file.path, async () => {
+    const { [realPath]: _, ...others } = (await file.read()) ?? {}
+    await (Object.keys(others).length > 0 ? file.write(others) : file.remove())
   })
 }
 
@@ -150,7 +149,7 @@ async function findDisk(realPath: string, host: DiskHost): Promise<Mount | undef
   const mountPoints = mounts.map(({ mountPoint }) => mountPoint)
   const mountPoint = findMountPoint(realPath, mountPoints)
   if (mountPoint === '/' || TEMPORARY_MOUNTS.includes(mountPoint)) return undefined
-  if (isWithin(await resolveLinks(recordsDirectory(host)), mountPoint)) return undefined
+  if (isWithin(await resolveLinks(openDisks(host).path), mountPoint)) return undefined
   // systemd mounts single files, such as /etc/machine-id, only during some boots.
   if (!(await stat(mountPoint)).isDirectory()) return undefined
   return mounts.findLast((mount) => mount.mountPoint === mountPoint)
@@ -165,33 +164,19 @@ async function identify({ mountPoint, type }: Mount): Promise<FileSystem> {
   return { birthTime, id: id.trim() }
 }
 
-function recordsDirectory({ dataDir }: DiskHost): string {
-  return join(dataDir, 'agent', 'disks')
+function openDisks({ dataDir }: DiskHost): RecordDirectory<DiskRecord> {
+  return openRecords(dataDir, 'disk', json(DiskRecord, { endsWithNewline: true }))
 }
 
 /** `mnt-db.json` for /mnt/db. The name needs no quotes in a shell. */
-function recordPath(mountPoint: string, host: DiskHost): string {
+function openDiskFile(mountPoint: string, host: DiskHost): RecordFile<DiskRecord> {
   const encode = (character: string): string => `%${character.charCodeAt(0).toString(16)}`
   const name = encodeURIComponent(mountPoint.slice(1)).replace(/[-!'()*~]/g, encode)
-  return join(recordsDirectory(host), name.replaceAll('%2F', '-') + RECORD_SUFFIX)
+  return openDisks(host).file(name.replaceAll('%2F', '-'))
 }
 
+/** Includes the disks whose records are damaged, because the file's name identifies the mount point. */
 export async function listRecordedMountPoints(host: DiskHost): Promise<string[]> {
-  const names = (await listIfExists(recordsDirectory(host))).filter((name) => name.endsWith(RECORD_SUFFIX))
-  return names.map((name) => `/${decodeURIComponent(name.slice(0, -RECORD_SUFFIX.length).replaceAll('-', '/'))}`)
-}
-
-async function readRecord(file: string): Promise<DiskRecord> {
-  const text = await readTextIfExists(file)
-  try {
-    return DiskRecord.parse(JSON.parse(text ?? '{}'))
-  } catch {
-    return {} // a damaged record is written again, and its name still identifies the mount point
-  }
-}
-
-async function writeRecord(file: string, record: DiskRecord): Promise<void> {
-  const created = await mkdir(dirname(file), { recursive: true })
-  if (created) await syncDirectory(dirname(created))
-  await writeDurable(file, `${JSON.stringify(record)}\n`, 0o600)
+  const names = await openDisks(host).listNames()
+  return names.map((name) => `/${decodeURIComponent(name.replaceAll('-', '/'))}`)
 }

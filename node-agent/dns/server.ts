@@ -19,6 +19,7 @@ import { createLoop } from '../../lib/controller/loop.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
 import { isExpectedListenError } from '../listen-errors.ts'
+import { setDamageLog } from '../records/store.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { ensureDnsAddress } from './address.ts'
 import { followClientNamespaces } from './client-namespaces.ts'
@@ -61,6 +62,7 @@ export async function serveDns(
   { dataDir, resolvConf = '/etc/resolv.conf', log }: DnsServerOptions,
   signal: AbortSignal,
 ): Promise<void> {
+  setDamageLog(log)
   let names = buildZone(new Map())
   let address: string | undefined
   let listening: AbortController | undefined

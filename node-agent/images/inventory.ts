@@ -1,10 +1,6 @@
-/** The agent's durable record of the images that it received by a load or a copy. It removes and shares no others. */
-import { mkdir } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
 import type { ImageRecord } from '../../lib/domain/images/recovery.ts'
-import { tryParseObject } from '../../lib/encoding/json.ts'
-import { writeDurable } from '../../lib/os/durable-file.ts'
-import { readTextOrEmpty } from '../../lib/os/files.ts'
+import { looseJson } from '../records/formats.ts'
+import { openRecord } from '../records/store.ts'
 
 export interface StoredImage {
   /** As in a LoadedImage. */
@@ -31,18 +27,15 @@ export interface Inventory {
 
 /** A missing or damaged file counts as empty, so that all images are kept. */
 export function openInventory(dataDir: string, onChange: () => void): Inventory {
-  const file = join(dataDir, 'agent', 'loaded-images.json')
-  const stored: { images?: StoredImage[] } | undefined = tryParseObject(readTextOrEmpty(file))
-  let current: readonly StoredImage[] = stored?.images ?? []
+  const file = openRecord(dataDir, 'loadedImages', looseJson<{ images?: readonly StoredImage[] }>())
+  let current = file.readSync()?.images ?? []
   return {
     list: () => current,
     findById: (id) => current.find((image) => image.id === id),
     findByReference: (reference) => current.find(({ references }) => references.includes(reference)),
     replace: async (images) => {
-      const text = JSON.stringify({ images })
-      if (text === JSON.stringify({ images: current })) return
-      await mkdir(dirname(file), { recursive: true, mode: 0o700 })
-      await writeDurable(file, text, 0o600)
+      if (JSON.stringify(images) === JSON.stringify(current)) return
+      await file.write({ images })
       current = images
       onChange()
     },

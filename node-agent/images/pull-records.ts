@@ -1,11 +1,7 @@
-/** Durable lists of the images that a registry has served to this machine. */
-import { mkdir } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
 import { limiter } from '../../lib/async/limiter.ts'
-import { tryParseObject } from '../../lib/encoding/json.ts'
-import { writeDurable } from '../../lib/os/durable-file.ts'
-import { readTextOrEmpty } from '../../lib/os/files.ts'
+import { looseJson } from '../records/formats.ts'
+import { openRecords } from '../records/store.ts'
 
 export interface PullRecords {
   list(): readonly string[]
@@ -16,14 +12,10 @@ export interface PullRecords {
 const MAX_IMAGES = 500
 
 export function openPullRecords(dataDir: string, access: 'anonymous' | 'private', log: Logger): PullRecords {
-  const file = join(dataDir, 'agent', `${access}-pulls.json`)
-  const stored: { images?: string[] } | undefined = tryParseObject(readTextOrEmpty(file))
-  let images = stored?.images ?? []
+  const file = openRecords(dataDir, 'pulls', looseJson<{ images?: string[] }>()).file(access)
+  let images = file.readSync()?.images ?? []
   const serialize = limiter(1)
-  const save = async (): Promise<void> => {
-    await mkdir(dirname(file), { recursive: true, mode: 0o700 })
-    await writeDurable(file, JSON.stringify({ images }), 0o600)
-  }
+  const save = (): Promise<void> => file.write({ images })
   return {
     list: () => images,
     add: (entry) => {

@@ -1,5 +1,5 @@
 /** Keeps the logs of removed containers in `<dataDir>/agent/pod-logs`. A failure here loses only logs. */
-import { mkdir, readFile, rm, stat, statfs } from 'node:fs/promises'
+import { rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
@@ -10,11 +10,12 @@ import { settlesWithin } from '../../lib/async/settles-within.ts'
 import { DONE } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
-import { replaceSynced } from '../../lib/os/durable-file.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { type EngineContainer, LABEL } from '../pods/engine-container.ts'
 import type { PodIdentities } from '../pods/identities.ts'
 import type { PressureMonitor } from '../pods/pressure/monitor.ts'
+import { json } from '../records/formats.ts'
+import { openRecord } from '../records/store.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import {
   listArchiveFiles,
@@ -55,14 +56,14 @@ const PRUNE_COALESCE_MS = 2_000
 export async function openLogArchive(options: Options): Promise<LogArchive> {
   const { dataDir, identities, pressure, log } = options
   const directory = join(dataDir, 'agent', 'pod-logs')
-  const discardsPath = join(directory, 'discarded.json')
+  const discardsFile = openRecord<readonly Discard[]>(dataDir, 'discardedLogs', json(Discards))
   const warn = createWarnOnce(log)
   const loop = createLoop()
   // One namespace's large logs must not use up the time that another's are given.
   const limitCopies = keyedLimiter(2)
   const serializePruning = limiter(1)
   await removePartialFiles(directory).catch((error) => warn('failed to clean up the log archive', error))
-  let discards = await readDiscards(discardsPath)
+  let discards = (await discardsFile.read()) ?? []
   let savedDiscards = discards
   const recordDiscards = (added: readonly Discard[]): void => {
     discards = mergeDiscards([...discards, ...added], Date.now())
@@ -91,8 +92,7 @@ export async function openLogArchive(options: Options): Promise<LogArchive> {
     await forEachConcurrently(removals, 2, ({ name }) => rm(join(directory, name), { force: true }))
     const current = discards
     if (isDeepStrictEqual(current, savedDiscards)) return
-    await mkdir(directory, { recursive: true, mode: 0o700 })
-    await replaceSynced(discardsPath, JSON.stringify(current))
+    await discardsFile.write(current)
     savedDiscards = current
   }
   const prune = async (): Promise<void> => {
@@ -119,14 +119,6 @@ export async function openLogArchive(options: Options): Promise<LogArchive> {
       return files.map((file) => ({ ...file, open: () => openArchiveFile(join(directory, file.name)) }))
     },
     discards: () => discards,
-  }
-}
-
-async function readDiscards(path: string): Promise<readonly Discard[]> {
-  try {
-    return Discards.parse(JSON.parse(await readFile(path, 'utf8')))
-  } catch {
-    return [] // missing or damaged
   }
 }
 

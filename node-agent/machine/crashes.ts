@@ -1,15 +1,15 @@
 /** Detects that the host has crashed: the previous boot ended while the agent was running. */
-import { mkdir, readFile, stat } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { stat } from 'node:fs/promises'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { HOST_CRASHED, REPEATED_CRASHES, UNCLEAN_SHUTDOWN } from '../../lib/domain/machines/host-crash.ts'
 import type { MachineWarning } from '../../lib/domain/machines/warnings.ts'
 import { readBootID, readBootTimeMs } from '../../lib/os/boot.ts'
-import { writeDurable } from '../../lib/os/durable-file.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { formatTime } from '../../lib/time/format.ts'
+import { json } from '../records/formats.ts'
+import { openRecord, type RecordFile } from '../records/store.ts'
 
 const BootRecord = z.object({
   /** The boot in which the agent runs. Absent once it has stopped in an orderly way. */
@@ -32,6 +32,7 @@ export interface Shutdown {
   readonly atMs?: number | undefined
 }
 
+const FIRST_BOOT: BootRecord = { crashesMs: [] }
 /** Two processes compute slightly different times for the same boot. */
 const BOOT_TIME_TOLERANCE_MS = 2_000
 const NOTICE_MS = 24 * 3_600_000
@@ -40,11 +41,11 @@ const MIN_REPEATED = 3
 const MAX_RECORDED = 100
 
 export function crashDetector({ dataDir, log, onState }: Options): Runnable {
-  const path = locateRecord(dataDir)
+  const file = openBootRecord(dataDir)
   const save = (record: BootRecord): Promise<void> =>
-    writeRecord(path, record).catch((err: unknown) => log.warn({ err }, 'failed to record the boot'))
+    file.write(record).catch((err: unknown) => log.warn({ err }, 'failed to record the boot'))
   const start = async (signal: AbortSignal): Promise<void> => {
-    const previous = await readRecord(path)
+    const previous = (await file.read()) ?? FIRST_BOOT
     const bootID = readBootID()
     const hasCrashed = previous.bootID !== undefined && previous.bootID !== bootID
     if (hasCrashed) log.warn('the host restarted without shutting down')
@@ -58,12 +59,12 @@ export function crashDetector({ dataDir, log, onState }: Options): Runnable {
 }
 
 export async function readShutdown(dataDir: string): Promise<Shutdown> {
-  const path = locateRecord(dataDir)
-  const { bootID, crashesMs } = await readRecord(path)
+  const file = openBootRecord(dataDir)
+  const { bootID, crashesMs } = (await file.read()) ?? FIRST_BOOT
   const isAlreadyCounted = crashesMs.some((atMs) => Math.abs(atMs - readBootTimeMs()) < BOOT_TIME_TOLERANCE_MS)
   if (isAlreadyCounted || (bootID !== undefined && bootID !== readBootID())) return { isCrash: true }
   // The agent wrote the record when it stopped.
-  const stats = await stat(path).catch(() => undefined)
+  const stats = await stat(file.path).catch(() => undefined)
   return { isCrash: false, atMs: stats?.mtimeMs }
 }
 
@@ -79,19 +80,6 @@ export function describeCrashes(crashesMs: readonly number[], nowMs: number): Ma
   return { type: HOST_CRASHED, reason: isRepeated ? REPEATED_CRASHES : UNCLEAN_SHUTDOWN, message }
 }
 
-function locateRecord(dataDir: string): string {
-  return join(dataDir, 'agent', 'boot.json')
-}
-
-async function readRecord(path: string): Promise<BootRecord> {
-  try {
-    return BootRecord.parse(JSON.parse(await readFile(path, 'utf8')))
-  } catch {
-    return { crashesMs: [] } // the first start, or a damaged file
-  }
-}
-
-async function writeRecord(path: string, record: BootRecord): Promise<void> {
-  await mkdir(dirname(path), { recursive: true, mode: 0o700 })
-  await writeDurable(path, `${JSON.stringify(record)}\n`, 0o600)
+function openBootRecord(dataDir: string): RecordFile<BootRecord> {
+  return openRecord(dataDir, 'boot', json(BootRecord, { endsWithNewline: true }))
 }

@@ -52,9 +52,8 @@ const RETRY_MS = 5_000
 export async function openPodIdentities({ client, dataDir, log }: Options): Promise<PodIdentities> {
   const files = openObjectCache<IdentityFile>(dataDir, KIND)
   const warn = createWarnOnce(log)
-  const known = new Map<string, PodIdentity>()
-  for (const [uid, { identity }] of await files.load((file, error) => warn(`skipping unreadable ${file}`, error)))
-    if (PodIdentity.safeParse(identity).success) known.set(uid, identity)
+  const stored = await files.load(({ identity }) => PodIdentity.parse(identity))
+  const known = new Map([...stored].map(([uid, { identity }]) => [uid, identity]))
   const saved = new Map(known)
   const loop = createLoop()
   let pods: readonly Readonly<Pod>[] = []

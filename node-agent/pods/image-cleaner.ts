@@ -2,14 +2,14 @@
  * Image garbage collection. When the disk fills up, removes unused images that the agent pulled, least recently used
  * first. Other images may not be available from any registry; node-agent/images collects the loaded ones.
  */
-import { mkdir, readFile, statfs } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { statfs } from 'node:fs/promises'
 import type { Logger } from 'pino'
 import { limiter } from '../../lib/async/limiter.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { runLoop } from '../../lib/controller/loop.ts'
-import { replaceSynced } from '../../lib/os/durable-file.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
+import { looseJson } from '../records/formats.ts'
+import { openRecord, type RecordFile } from '../records/store.ts'
 import { findDockerDirectories } from './docker-directories.ts'
 import type { Engine } from './engine.ts'
 
@@ -24,7 +24,6 @@ export interface ImageCleaner {
   run(signal: AbortSignal): Promise<void>
 }
 
-const RECORD_FILE = 'agent/pulled-images.json'
 const EVERY_MS = 300_000
 const CLEAN_MS = 120_000
 /** The kubelet's default thresholds. */
@@ -101,20 +100,17 @@ function updatePulledImages(dataDir: string, change: (ids: string[]) => string[]
   return serializeUpdates(async () => {
     const before = await listPulledImages(dataDir)
     const after = change(before)
-    if (after.join() === before.join()) return
-    const file = join(dataDir, RECORD_FILE)
-    await mkdir(dirname(file), { recursive: true })
-    await replaceSynced(file, JSON.stringify(after))
+    if (after.join() !== before.join()) await openPulledImages(dataDir).write(after)
   })
 }
 
 /** The IDs of the images that the agent has pulled, least recently used first. */
 export async function listPulledImages(dataDir: string): Promise<string[]> {
-  try {
-    return JSON.parse(await readFile(join(dataDir, RECORD_FILE), 'utf8')) as string[]
-  } catch {
-    return [] // missing or unreadable: keep all images
-  }
+  return (await openPulledImages(dataDir).read()) ?? []
+}
+
+function openPulledImages(dataDir: string): RecordFile<string[]> {
+  return openRecord(dataDir, 'pulledImages', looseJson<string[]>(Array.isArray))
 }
 
 /** Without `force`, Docker keeps an image that is in use or has another tag. */

@@ -64,14 +64,7 @@ export async function openPodManager({
   room,
   log,
 }: Options): Promise<PodManager> {
-  const kept = new Map<string, AllocatedPod>(
-    await checkpoints.load((file, error) => log.error({ file, err: error }, 'skipping unreadable pod checkpoint')),
-  )
-  for (const [uid, pod] of kept) {
-    if (Checkpoint.safeParse(pod).success) continue
-    log.error({ uid }, 'skipping damaged pod checkpoint')
-    kept.delete(uid)
-  }
+  const kept = new Map<string, AllocatedPod>(await checkpoints.load((pod) => Checkpoint.parse(pod)))
   let areSynced = false
   let failure: unknown
   const copy = async (pods: readonly Readonly<Pod>[]): Promise<boolean> => {

@@ -163,11 +163,8 @@ function byPod(containers: readonly EngineContainer[]): Map<string, EngineContai
 /** Records change in memory at once. Writes of one pod's file are serialized, and each writes the latest state. */
 async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
   const records = new Map<string, PodRecord>()
-  const damaged = (file: string, err: unknown) =>
-    log.error({ file, err }, 'container record is unreadable; rebuilding it from Docker and the Pod status')
-  for (const [uid, { containers, isShutdownVictim }] of await files.load(damaged))
-    if (!RecordedRuns.safeParse(containers).success) damaged(`${uid}.json`, new Error('invalid contents'))
-    else records.set(uid, { runs: containers, isShutdownVictim, written: containers, serialize: limiter(1) })
+  for (const [uid, { containers, isShutdownVictim }] of await files.load((file) => RecordedRuns.parse(file.containers)))
+    records.set(uid, { runs: containers, isShutdownVictim, written: containers, serialize: limiter(1) })
   let isFailing = false
   const write = async (uid: string, record: PodRecord): Promise<void> => {
     const { runs: containers, isShutdownVictim } = record

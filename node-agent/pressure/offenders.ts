@@ -1,8 +1,3 @@
-/**
- * Remembers the workloads that the machine has acted against, for the Machine's status, and which of them must not run
- * yet. The record is on disk, so that a restart of the agent neither releases an offender nor resets its backoff.
- */
-import { join } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import type { Pod } from '../../crds/kubernetes/index.ts'
@@ -14,7 +9,8 @@ import { limiter } from '../../lib/async/limiter.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { memoizeByObject } from '../../lib/util/memoize.ts'
-import { isUnstored, readRecordFile, writeRecordFile } from '../data-copies/record-files.ts'
+import { json } from '../records/formats.ts'
+import { openRecord, type RecordFile } from '../records/store.ts'
 import { Entry, type FilledLocation, type HoldKind, holdKindOf, type PodHold } from './holds.ts'
 import { keyOfSubject, nameWorkload, objectOf, type Subject, templateOf } from './subjects.ts'
 
@@ -52,27 +48,21 @@ const POD_BACKOFFS: Readonly<Partial<Record<HoldKind, Pick<PodHold, 'reason' | '
 }
 
 export async function openOffenders(options: OffendersOptions): Promise<Offenders> {
-  const path = join(options.dataDir, 'agent', 'offenders.json')
-  try {
-    const stored = (await readRecordFile(path)) ?? '[]'
-    return new Offenders(options, path, z.array(Entry).parse(JSON.parse(stored)))
-  } catch (err) {
-    options.log.warn({ err, path }, 'the record of offenders is unreadable; starting without it')
-    return new Offenders(options, path, [])
-  }
+  const file = openRecord(options.dataDir, 'offenders', json(z.array(Entry)))
+  return new Offenders(options, file, (await file.read()) ?? [])
 }
 
 export class Offenders {
   readonly #options: OffendersOptions
-  readonly #path: string
+  readonly #file: RecordFile<Entry[]>
   /** Oldest first. */
   readonly #entries: Map<string, Entry>
   readonly #listeners = new Set<() => void>()
   readonly #serializeWrites = limiter(1)
 
-  constructor(options: OffendersOptions, path: string, entries: readonly Entry[]) {
+  constructor(options: OffendersOptions, file: RecordFile<Entry[]>, entries: readonly Entry[]) {
     this.#options = options
-    this.#path = path
+    this.#file = file
     this.#entries = new Map(entries.map((entry) => [keyOfEntry(entry), entry]))
   }
 
@@ -145,7 +135,7 @@ export class Offenders {
 
   /** Drops the entries that are old, and those of workloads that are gone or have changed. */
   prune({ pods, units }: PresentWorkloads): void {
-    if (isUnstored(this.#path)) this.#store()
+    if (this.#file.isUnstored()) this.#store()
     if (this.#entries.size === 0) return
     const nowMs = this.#nowMs()
     const subjects: Subject[] = [...(pods ?? []).map((pod) => ({ pod })), ...(units ?? []).map((unit) => ({ unit }))]
@@ -204,7 +194,7 @@ export class Offenders {
 
   /** The disk may be full, so nothing waits for the write, and `prune` repeats one that has failed. */
   #store(): void {
-    const write = (): Promise<void> => writeRecordFile(this.#path, JSON.stringify([...this.#entries.values()]))
+    const write = (): Promise<void> => this.#file.write([...this.#entries.values()])
     this.#serializeWrites(write).catch((err: unknown) => this.#options.log.debug({ err }, 'offenders not recorded'))
   }
 }

@@ -1,7 +1,7 @@
 /** Keeps the ledger of the Unit state on this machine, and the DataCopies that describe it. */
 
 import { existsSync } from 'node:fs'
-import { mkdir, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
@@ -10,15 +10,16 @@ import { createController, createTrigger, DONE, type Reconcile } from '../../lib
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { stateDirectories } from '../../lib/domain/backups/state-directories.ts'
 import { type Copy, ownerKey } from '../../lib/domain/data-copies/copies.ts'
-import { writeDurable } from '../../lib/os/durable-file.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { findErasureCause } from '../data-copies/expiry.ts'
 import type { DataCopies } from '../data-copies/index.ts'
+import { TEXT } from '../records/formats.ts'
+import { openRecord } from '../records/store.ts'
 import { REMOVAL_TIMEOUT_MS } from '../volume-transfers/state-paths.ts'
 import { createGate, type StateGate } from './gate.ts'
 import { type Inventory, recordInPlace, resolveDirectories } from './inventory.ts'
-import { ledgerDirectory, openLedger } from './ledger.ts'
+import { openLedger } from './ledger.ts'
 import { containsFiles, type LocatedCopy, locate } from './locate.ts'
 import { createStateLocks } from './locks.ts'
 import { publishCopies, writeReport } from './publish.ts'
@@ -47,7 +48,7 @@ const CHECK_MS = 60_000
 
 export async function openStateCopies(options: Options): Promise<StateCopies> {
   const { client, machineName, dataDir, records, log, signal } = options
-  const ledger = await openLedger(ledgerDirectory(dataDir), log)
+  const ledger = await openLedger(dataDir)
   const inventory: Inventory = { client, machineName, ledger, users: new Map(), ...createStateLocks(), log }
   const reports = createController({ name: 'unit state', reconcile: report(options, inventory), workers: 4, log })
   const removals = createController({
@@ -143,16 +144,12 @@ function remove({ records, dataDir, noteEarlyErasure }: Options, inventory: Inve
 
 /** Only a machine that has run Units without a ledger is searched. On a new one, the directories belong to the host. */
 async function createSearch(dataDir: string, inventory: Inventory, onFound: () => void): Promise<Runnable[]> {
-  const marker = join(ledgerDirectory(dataDir), 'searched')
-  const markSearched = async (): Promise<void> => {
-    await mkdir(ledgerDirectory(dataDir), { recursive: true, mode: 0o700 })
-    await writeDurable(marker, '', 0o600)
-  }
-  if (existsSync(marker)) return []
-  if (!existsSync(join(dataDir, 'agent', 'records.json'))) {
-    await markSearched().catch((err: unknown) =>
-      inventory.log.warn({ err }, 'failed to create the ledger of unit state'),
-    )
+  const marker = openRecord(dataDir, 'stateSearch', TEXT)
+  if (existsSync(marker.path)) return []
+  if (!existsSync(openRecord(dataDir, 'startedUnits', TEXT).path)) {
+    await marker
+      .write('')
+      .catch((err: unknown) => inventory.log.warn({ err }, 'failed to create the ledger of unit state'))
     return []
   }
   const reconcile: Reconcile = async (_, { signal }) => {
@@ -160,7 +157,7 @@ async function createSearch(dataDir: string, inventory: Inventory, onFound: () =
     onFound()
     // With these, the previous release would expire the sources of moves on its own after a rollback.
     await rm(join(dataDir, 'agent', 'objects', 'VolumeTransfer'), { recursive: true, force: true })
-    await markSearched()
+    await marker.write('')
     return DONE
   }
   const controller = createController({ name: 'search for unit state', reconcile, log: inventory.log })

@@ -1,11 +1,7 @@
-/** Stores the identity of each copy of Unit state on this machine, in one file per copy. */
-import { mkdir, readFile, rm } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import type { Logger } from 'pino'
 import * as z from 'zod'
 import { sameJson } from '../../lib/encoding/same-json.ts'
-import { syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
-import { listIfExists, readTextIfExists } from '../../lib/os/files.ts'
+import { json } from '../records/formats.ts'
+import { openRecords, type RecordDirectory } from '../records/store.ts'
 
 const Directory = z.object({
   /** Relative to /var/lib. */
@@ -39,41 +35,31 @@ export interface Ledger {
   remove(name: string): Promise<void>
 }
 
-export function ledgerDirectory(dataDir: string): string {
-  return join(dataDir, 'agent', 'state-copies')
+function openEntries(dataDir: string): RecordDirectory<Entry> {
+  return openRecords(dataDir, 'stateCopy', json(Entry, { endsWithNewline: true }))
 }
 
-/** Undefined if the machine has no entry for the copy. */
-export async function readEntry(directory: string, name: string): Promise<Entry | undefined> {
-  const text = await readTextIfExists(join(directory, `${name}.json`))
-  return text === undefined ? undefined : Entry.parse(JSON.parse(text))
+/** Undefined if the machine has no entry for the copy. Rejects if the entry is damaged. */
+export async function readEntry(dataDir: string, name: string): Promise<Entry | undefined> {
+  const stored = await openEntries(dataDir).file(name).inspect()
+  if (stored?.damage) throw stored.damage
+  return stored?.value
 }
 
 /** The copy of a damaged file is reported as missing, and its directories are recorded as another copy. */
-export async function openLedger(directory: string, log: Logger): Promise<Ledger> {
-  const entries = new Map<string, Entry>()
-  for (const file of await listIfExists(directory)) {
-    if (!file.endsWith('.json')) continue
-    try {
-      const entry = Entry.parse(JSON.parse(await readFile(join(directory, file), 'utf8')))
-      entries.set(entry.name, entry)
-    } catch (err) {
-      log.error({ err, file: join(directory, file) }, 'skipping an unreadable record of unit state')
-    }
-  }
+export async function openLedger(dataDir: string): Promise<Ledger> {
+  const records = openEntries(dataDir)
+  const entries = new Map((await records.readAll()).map((entry) => [entry.name, entry]))
   return {
     get: (name) => entries.get(name),
     list: () => [...entries.values()],
     put: async (entry) => {
       if (sameJson(entries.get(entry.name), entry)) return
-      const created = await mkdir(directory, { recursive: true, mode: 0o700 })
-      if (created) await syncDirectory(dirname(directory))
-      await writeDurable(join(directory, `${entry.name}.json`), `${JSON.stringify(entry)}\n`, 0o600)
+      await records.file(entry.name).write(entry)
       entries.set(entry.name, entry)
     },
     remove: async (name) => {
-      await rm(join(directory, `${name}.json`), { force: true })
-      await syncDirectory(directory)
+      await records.file(name).remove()
       entries.delete(name)
     },
   }

@@ -121,7 +121,7 @@ async function openFiles({
   log,
 }: Options): Promise<{ read(): Promise<ManifestScan> }> {
   const copies = openObjectCache<CachedManifest>(dataDir, 'Manifest')
-  const kept = await copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable cached object'))
+  const kept = await copies.load()
   const used = new Map<string, LoadedManifest>()
   for (const { metadata, text } of kept.values()) {
     const found = tryParseManifest(text, machineName)

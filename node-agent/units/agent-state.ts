@@ -1,13 +1,9 @@
-/**
- * The state that the reconciler keeps between passes, bounded by the number of units on the machine. Only the records
- * are persisted.
- */
-import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import * as z from 'zod'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { backoffMs } from '../../lib/async/backoff.ts'
 import type { ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
+import { json } from '../records/formats.ts'
+import { openRecord } from '../records/store.ts'
 
 export interface AgentState {
   /** The objects cached on disk, by UID. */
@@ -134,34 +130,18 @@ const UnitRecord = z.object({
 /** The agent's actions on a unit. Survives an agent restart. */
 export type UnitRecord = Readonly<z.infer<typeof UnitRecord>>
 
-/**
- * Stores all records in one file. A record is valid for one boot only, so the file is renamed into place but not
- * fsynced.
- */
-export interface RecordFile {
+/** Stores all records in one file. A record is valid for one boot only, so the file is not synced. */
+export interface UnitRecords {
   /** Returns no records if the file is missing or corrupt; the installed units are then inspected again. */
   load(): Promise<Map<string, UnitRecord>>
   save(records: ReadonlyMap<string, UnitRecord>): Promise<void>
 }
 
-export function openRecords(dataDir: string): RecordFile {
-  const directory = join(dataDir, 'agent')
-  const place = join(directory, 'records.json')
+export function openUnitRecords(dataDir: string): UnitRecords {
+  const file = openRecord(dataDir, 'startedUnits', json(z.array(UnitRecord)))
   return {
-    load: async () => {
-      try {
-        const records = z.array(UnitRecord).parse(JSON.parse(await readFile(place, 'utf8')))
-        return new Map(records.map((record) => [record.uid, record]))
-      } catch {
-        // Missing on the first start, or truncated by a power loss. Either way there are no records for this boot.
-        return new Map()
-      }
-    },
-    save: async (records) => {
-      await mkdir(directory, { recursive: true, mode: 0o700 })
-      await writeFile(`${place}.new`, JSON.stringify([...records.values()]), { mode: 0o600 })
-      await rename(`${place}.new`, place)
-    },
+    load: async () => new Map((await file.read())?.map((record) => [record.uid, record])),
+    save: (records) => file.write([...records.values()]),
   }
 }
 

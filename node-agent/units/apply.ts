@@ -9,7 +9,7 @@ import { backoffMs } from '../../lib/async/backoff.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { ObjectCache } from '../object-cache.ts'
-import type { AgentState, RecordFile, UnitRecord } from './agent-state.ts'
+import type { AgentState, UnitRecord, UnitRecords } from './agent-state.ts'
 import type { Outcome, UnitControl, UnitDriver } from './driver.ts'
 import type { Exclusive } from './exclusive.ts'
 import { attemptKey } from './observe.ts'
@@ -20,7 +20,7 @@ export interface ApplyDeps {
   readonly driver: Pick<UnitDriver, 'install' | 'remove' | 'start' | 'stop' | 'restart' | 'invocation'>
   readonly state: AgentState
   readonly objectCache: ObjectCache<Unit>
-  readonly records: RecordFile
+  readonly records: UnitRecords
   readonly exclusive: Pick<Exclusive, 'open' | 'close'>
   readonly unit: (uid: string) => Readonly<Unit> | undefined
   readonly nowMs: () => number

@@ -11,13 +11,13 @@ import type { Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCacheWriter } from '../cache-writer.ts'
-import { type ObjectCache, openObjectCache } from '../object-cache.ts'
+import { openObjectCache } from '../object-cache.ts'
 import type { Offenders } from '../pressure/offenders.ts'
 import type { IsInRotation } from '../services/departures.ts'
 import type { StateGate } from '../state-copies/gate.ts'
 import type { StaticObjectSource } from '../static/index.ts'
 import { reconcileMirrors } from '../static/mirrors.ts'
-import { type AgentState, createAgentState, openRecords, type RecordFile } from './agent-state.ts'
+import { type AgentState, createAgentState, openUnitRecords, type UnitRecords } from './agent-state.ts'
 import { createBoundUnits, unitNameOf } from './bound-units.ts'
 import { createClaims, createStaleClaimSearch } from './claims.ts'
 import type { UnitDriver } from './driver.ts'
@@ -86,7 +86,9 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   const units = createBoundUnits(machineName, informer, staticUnits)
   const objectCache = openObjectCache<Unit>(dataDir, 'Unit')
   const records = openRecordCache(options, signal)
-  const state = createAgentState(await loadCopies(objectCache, log), await records.load(), { wake, signal })
+  // A damaged copy that cannot be rendered would fail every pass.
+  const cachedUnits = await objectCache.load(({ spec }) => typeof spec.content === 'string')
+  const state = createAgentState(cachedUnits, await records.load(), { wake, signal })
   const sources = await openUnitSources({ client, dataDir, wake, readsSecrets: driver.kind === 'system', log, signal })
   const templates = watchTemplates({ client, wake, log, signal })
   let isOnline = false
@@ -153,8 +155,8 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
 }
 
 /** Units must still be stopped, restarted and reported while their records cannot be saved. */
-function openRecordCache({ dataDir, log }: UnitsOptions, signal: AbortSignal): RecordFile {
-  const { load, save } = openRecords(dataDir)
+function openRecordCache({ dataDir, log }: UnitsOptions, signal: AbortSignal): UnitRecords {
+  const { load, save } = openUnitRecords(dataDir)
   const writeCache = createCacheWriter('the records of units', log, signal)
   return { load, save: (records) => writeCache(() => save(records)) }
 }
@@ -170,14 +172,6 @@ async function drainWrites(writes: readonly Promise<void>[]): Promise<void> {
   const timeout = new AbortController()
   await Promise.race([Promise.all(writes), sleep(systemClock, DRAIN_MS, timeout.signal)])
   timeout.abort()
-}
-
-async function loadCopies(copies: ObjectCache<Unit>, log: Logger): Promise<ReadonlyMap<string, Unit>> {
-  const loaded = await copies.load((file, error) =>
-    log.error({ file, err: error }, 'skipping unreadable cached object'),
-  )
-  // A damaged copy that cannot be rendered would fail every pass.
-  return new Map([...loaded].filter(([, { spec }]) => typeof spec?.content === 'string'))
 }
 
 async function watchDriver(

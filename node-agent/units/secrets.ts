@@ -6,13 +6,12 @@
  * used, because a firmware update must not prevent services from starting.
  */
 import { createHash } from 'node:crypto'
-import { mkdir, readdir, rm } from 'node:fs/promises'
-import { join } from 'node:path'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import { isProgramMissing, run } from '../../lib/os/command.ts'
-import { replaceSynced, syncDirectory } from '../../lib/os/durable-file.ts'
 import { type ObjectWatcherOptions, valueAt, watchObjectsByName } from '../object-watcher.ts'
+import { TEXT } from '../records/formats.ts'
+import { openRecords } from '../records/store.ts'
 import type { Sources } from './render.ts'
 
 interface SecretsOptions extends Omit<ObjectWatcherOptions<typeof Secret>, 'kind' | 'onReceive'> {
@@ -124,38 +123,28 @@ interface CredentialBlobs {
   retainOnly(uses: readonly SecretUse[]): Promise<void>
 }
 
-const SUFFIX = '.cred'
-
+/** An unreadable directory counts as empty. The units that need a credential then report why it cannot be stored. */
 export async function openCredentialBlobs(dataDir: string): Promise<CredentialBlobs> {
-  const directory = join(dataDir, 'agent', 'credentials')
-  const present = new Set(await listFiles(directory))
-  const fileOf = (use: SecretUse) => createHash('sha256').update(useId(use)).digest('hex').slice(0, 32) + SUFFIX
+  const blobs = openRecords(dataDir, 'credential', TEXT)
+  const present = new Set(await blobs.listNames())
+  const nameOf = (use: SecretUse): string => createHash('sha256').update(useId(use)).digest('hex').slice(0, 32)
   const oneByOne = limiter(1)
-  const pathOf = (use: SecretUse) => join(directory, fileOf(use))
   return {
-    pathOf,
-    has: (use) => present.has(fileOf(use)),
+    pathOf: (use) => blobs.file(nameOf(use)).path,
+    has: (use) => present.has(nameOf(use)),
     put: (use, blob) =>
       oneByOne(async () => {
-        await mkdir(directory, { recursive: true, mode: 0o700 })
-        await replaceSynced(pathOf(use), blob)
-        await syncDirectory(directory)
-        present.add(fileOf(use))
+        await blobs.writeAll(new Map([[nameOf(use), blob]]))
+        present.add(nameOf(use))
       }),
     retainOnly: (uses) =>
       oneByOne(async () => {
-        const kept = new Set(uses.map(fileOf))
-        const strays = [...present].filter((file) => !kept.has(file))
-        await Promise.all(strays.map((file) => rm(join(directory, file), { force: true })))
-        for (const file of strays) present.delete(file)
+        const kept = new Set(uses.map(nameOf))
+        const strays = [...present].filter((name) => !kept.has(name))
+        await Promise.all(strays.map((name) => blobs.file(name).remove()))
+        for (const name of strays) present.delete(name)
       }),
   }
-}
-
-/** An unreadable directory counts as empty. The units that need a credential then report why it cannot be stored. */
-async function listFiles(directory: string): Promise<string[]> {
-  const files = await readdir(directory).catch(() => [])
-  return files.filter((file) => file.endsWith(SUFFIX))
 }
 
 /** Returns the blob for the named credential. Rejects with the output of systemd-creds, never with the value. */

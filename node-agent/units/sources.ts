@@ -41,9 +41,7 @@ export interface UnitSources {
 export async function openUnitSources(options: UnitSourcesOptions): Promise<UnitSources> {
   const { client, dataDir, wake, log, signal, readsSecrets, encrypt = encryptForHost } = options
   const objectCache = openObjectCache<ConfigMap>(dataDir, 'ConfigMap')
-  const cached = await objectCache.load((file, error) =>
-    log.error({ file, err: error }, 'skipping unreadable cached object'),
-  )
+  const cached = await objectCache.load()
   const blobs = await openCredentialBlobs(dataDir)
   let answer: { readonly online: boolean; readonly sources: Sources } | undefined
   const onChange = (): void => {

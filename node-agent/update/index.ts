@@ -179,7 +179,7 @@ function open(
     rebooter: afterLeavingServices(createLogindRebooter({ callBus, log })),
     ...overrides,
     engine,
-    journal: openJournal(dataDir, log),
+    journal: openJournal(dataDir),
     bootID,
     now: () => new Date(),
     bootMs: () => monotonicUs() / 1_000,

@@ -1,13 +1,7 @@
-/**
- * The write-ahead record of the machine's update. It lets the agent of the next boot, which may be a different release,
- * resume.
- */
-import { mkdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
-import type { Logger } from 'pino'
 import * as z from 'zod'
 import { TrialSettings } from '../../lib/domain/update/health-gates.ts'
-import { writeDurable } from '../../lib/os/durable-file.ts'
+import { json } from '../records/formats.ts'
+import { openRecord } from '../records/store.ts'
 
 const Release = z.object({
   version: z.string(),
@@ -102,23 +96,8 @@ export interface JournalFile {
 
 export const EMPTY_JOURNAL: Journal = { progress: { at: 'steady' }, rejected: [] }
 
-export function openJournal(dataDir: string, log: Pick<Logger, 'error'>): JournalFile {
-  const directory = join(dataDir, 'agent')
-  const path = join(directory, 'update.json')
-  return {
-    load: async () => {
-      try {
-        return Journal.parse(JSON.parse(await readFile(path, 'utf8')))
-      } catch (error) {
-        // Only disk corruption or a manual edit makes it unreadable. The running release is then assumed to be good.
-        if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
-          log.error({ err: error, path }, 'cannot read the update journal; assuming no update is in progress')
-        return EMPTY_JOURNAL
-      }
-    },
-    save: async (journal) => {
-      await mkdir(directory, { recursive: true, mode: 0o700 })
-      await writeDurable(path, JSON.stringify(journal), 0o600)
-    },
-  }
+/** Only disk corruption or a manual edit damages the journal. The running release is then assumed to be good. */
+export function openJournal(dataDir: string): JournalFile {
+  const file = openRecord(dataDir, 'updateJournal', json(Journal))
+  return { load: async () => (await file.read()) ?? EMPTY_JOURNAL, save: file.write }
 }

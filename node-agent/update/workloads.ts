@@ -27,15 +27,13 @@ const DOCKER_TIMEOUT_MS = 8_000
 
 export async function findWorkloads(options: Options): Promise<readonly Workload[]> {
   const { dataDir, driver, pods, reportedPods, reportedUnits, dockerSocket = DOCKER_SOCKET } = options
-  // The owner of the cache reports corrupt files.
-  const ignore = (): void => {}
-  const units = await openObjectCache<Unit>(dataDir, 'Unit').load(ignore)
+  const units = await openObjectCache<Unit>(dataDir, 'Unit').load()
   const names = [...units.values()].map(unitNameOf).filter((name) => !isTemplate(name))
   const seen = names.length === 0 ? undefined : await driver.observe(names)
   const hasProbes = [...units.values()].some(({ spec }) => spec.readinessProbe)
   const unitsByName = new Map((hasProbes ? await reportedUnits() : []).map((unit) => [unitNameOf(unit), unit]))
   // A pod that runs to completion is not expected to run again.
-  const copies = [...(await openObjectCache<Pod>(dataDir, 'Pod').load(ignore))].filter(
+  const copies = [...(await openObjectCache<Pod>(dataDir, 'Pod').load())].filter(
     ([, { spec }]) => (spec.restartPolicy ?? 'Always') === 'Always',
   )
   const reported = new Map((copies.length === 0 ? [] : await reportedPods()).map((pod) => [podName(pod), pod]))

@@ -15,6 +15,31 @@ const isTest = (path: string) => path.endsWith('.test.ts')
 const isProse = (path: string) => path.endsWith('.md') || path === 'LICENSE'
 const isSetUp = (path: string) => /(?:^|\/)\.npmrc$|^\.ci\/|\.sh$/.test(path)
 
+/** The agent's modules that write files other than its records, such as the configuration of other programs. */
+const OTHER_AGENT_WRITERS: readonly string[] = [
+  'cloud-config/apply.ts',
+  'cloud-config/fallback.ts',
+  'cloud-config/filesystem.ts',
+  'cloud-config/scripts.ts',
+  'compat-units/generator.ts',
+  'dns/memory-records.ts',
+  'machine/certificate.ts',
+  'machine/disks/targets.ts',
+  'network/docker/daemon.ts',
+  'network/wireguard/key.ts',
+  'pods/volumes/fill.ts',
+  'stats/history-files.ts',
+  'units/process/driver.ts',
+  'units/systemd/takeover.ts',
+  'volume-transfers/copy/rsync.ts',
+  'volume-transfers/import/receive.ts',
+]
+
+function mustUseRecordStore(path: string): boolean {
+  if (!path.startsWith('node-agent/') || path.startsWith('node-agent/records/')) return false
+  return !OTHER_AGENT_WRITERS.includes(path.slice('node-agent/'.length))
+}
+
 const RULES: readonly TextRule[] = [
   {
     applies: isTest,
@@ -25,6 +50,11 @@ const RULES: readonly TextRule[] = [
     applies: (path) => isScript(path) && !path.startsWith('test/'),
     forbidden: /\bgetPeerX509Certificate\b/,
     why: 'it leaks native memory for each connection; use readPeerCertificate',
+  },
+  {
+    applies: mustUseRecordStore,
+    forbidden: /\b(?:writeDurable|replaceSynced)\(|\bwriteFile(?:Sync)?\(.{0,120}\bJSON\.stringify\b/,
+    why: 'declare a record in node-agent/records/catalog.ts, and write it with openRecord or openRecords',
   },
   { applies: isTest, forbidden: /\b\w+\.only\(/, why: 'the other tests of the file would not run' },
   {

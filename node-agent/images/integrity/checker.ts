@@ -62,7 +62,7 @@ export function createImageChecker(options: CheckerOptions, signal: AbortSignal)
     const damage = await verifier.verify(layers, settings, deadline)
     // Correct sizes do not prove that an image is intact.
     if (settings.isSizeOnly && (damage === undefined || damage.isIndexOnly)) return
-    // An image that was removed meanwhile has lost its files, too.
+    // Missing files are not damage if the image was removed during the check.
     if (damage && (await storage.listLayers(localId)).at(-1)?.directory !== layers.at(-1)?.directory) return
     await setDamage(localId, damage)
     verifier.save(storage.flush).catch((err: unknown) => log.debug({ err }, 'verified layers not recorded'))

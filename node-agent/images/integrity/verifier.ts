@@ -1,12 +1,9 @@
 /** Verifies layers, and remembers the results so that the contents of an unchanged layer are rarely read again. */
 import { existsSync } from 'node:fs'
-import { mkdir } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
 import { type Limiter, limiter } from '../../../lib/async/limiter.ts'
-import { tryParseObject } from '../../../lib/encoding/json.ts'
-import { writeDurable } from '../../../lib/os/durable-file.ts'
-import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { looseJson } from '../../records/formats.ts'
+import { openRecord } from '../../records/store.ts'
 import { compareFiles, type Damage, isDiskError, type Layer, statIfExists, surveyLayer } from './layer.ts'
 
 export interface VerifyOptions {
@@ -44,9 +41,8 @@ interface LayerResult {
 const COMPARE_INTERVAL_MS = 3_600_000
 
 export function openLayerVerifier(dataDir: string): LayerVerifier {
-  const file = join(dataDir, 'agent', 'verified-layers.json')
-  const stored: { layers?: LayerResult[] } | undefined = tryParseObject(readTextOrEmpty(file))
-  const results = new Map((stored?.layers ?? []).map((result) => [keyOf(result), result]))
+  const file = openRecord(dataDir, 'verifiedLayers', looseJson<{ layers?: LayerResult[] }>())
+  const results = new Map((file.readSync()?.layers ?? []).map((result) => [keyOf(result), result]))
   /** Images that share a layer wait for one comparison. */
   const locks = new Map<string, Limiter>()
   const serializeSaves = limiter(1)
@@ -106,12 +102,11 @@ export function openLayerVerifier(dataDir: string): LayerVerifier {
           results.delete(key)
           locks.delete(key)
         }
-        const text = JSON.stringify({ layers: [...results.values()] })
+        const layers = [...results.values()]
         const flushing = [...unflushed]
         if (flushing.length > 0) await flush()
         for (const result of flushing) unflushed.delete(result)
-        await mkdir(dirname(file), { recursive: true, mode: 0o700 })
-        await writeDurable(file, text, 0o600)
+        await file.write({ layers })
       }),
   }
 }

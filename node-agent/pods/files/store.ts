@@ -132,13 +132,8 @@ export async function openFilesStore(dataDir: string, log: Logger, onChange: () 
     records.set(record.id, record)
     if (record.releasedAtMs === undefined) used.set(useKey(record), record.id)
   }
-  const damaged = (file: string, err: unknown) =>
-    log.error({ file, err }, "record of a container's files is unreadable")
-  for (const [uid, object] of await files.load(damaged)) {
-    const { data, error } = FilesRecord.safeParse(object.files)
-    if (data) put(data)
-    else damaged(`${uid}.json`, error)
-  }
+  for (const object of (await files.load((each) => FilesRecord.parse(each.files))).values())
+    put(FilesRecord.parse(object.files))
   const serialize = keyedLimiter()
   const erase: FilesStore['erase'] = (directory, cause) =>
     discardTree(directory, (path) => eraseDirectory(path, cause, log))

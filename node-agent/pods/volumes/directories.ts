@@ -5,7 +5,7 @@
  */
 
 import { existsSync } from 'node:fs'
-import { chmod, mkdir, readdir, realpath, rename, rm } from 'node:fs/promises'
+import { chmod, mkdir, readdir, realpath, rename } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
@@ -55,7 +55,7 @@ import {
   type VolumeRecords,
 } from './records.ts'
 import { createRestoredVolumes } from './restored-volumes.ts'
-import { userPathRecordsDirectory } from './user-paths.ts'
+import { openUserPathRecords } from './user-paths.ts'
 import type { RequireData } from './waits.ts'
 
 type Volume = Readonly<PersistentVolume>
@@ -91,7 +91,6 @@ const WRITE_MS = 30_000
 const MAX_NAMES = 10
 
 const rootOf = ({ dataDir }: DirectoriesOptions) => volumesRoot(dataDir)
-const usedOf = ({ dataDir }: DirectoriesOptions) => userPathRecordsDirectory(dataDir)
 
 export function createDirectories(
   volumes: Informer<PersistentVolume>,
@@ -294,14 +293,13 @@ function sweep(
 ): Reconcile {
   const { client, machineName, events, log } = options
   const root = rootOf(options)
-  const namesIn = async (path: string) => ((await statIfExists(path)) ? readdir(path) : [])
+  const userPaths = openUserPathRecords(options.dataDir)
   let kept = new Set<string>()
   return async (_, { signal }) => {
-    const [used, stored] = [await namesIn(usedOf(options)), await namesIn(root)]
+    const used = await userPaths.listNames()
+    const stored = (await statIfExists(root)) ? await readdir(root) : []
     const uids = new Set(volumes.list().map(({ metadata }) => metadata.uid))
-    // The temporary file of a record that is being written has a dot in its name.
-    for (const uid of used)
-      if (!uids.has(uid) && !uid.includes('.')) await rm(join(usedOf(options), uid), { force: true })
+    for (const uid of used) if (!uids.has(uid)) await userPaths.file(uid).remove()
     const unbound = stored.filter((name) => !name.startsWith('.') && name !== 'lost+found' && !volumes.get(name))
     const orphans: string[] = []
     for (const name of unbound.filter((each) => !kept.has(each))) {

@@ -58,7 +58,7 @@ async function checkPresence(volume: Volume, host: Host): Promise<MissingData | 
   const message =
     `${summary}. ${advice} from a backup (flotilla volume restore ${claim}), ` +
     `or, to continue with an empty volume, run: flotilla volume reset ${claim}`
-  const record = userPathRecord(volume, host.dataDir)
+  const record = userPathRecord(volume, host.dataDir).path
   const isRecorded = (await statIfExists(record)) !== undefined
   const alternative = isRecorded ? `. To accept an empty directory at that path, run on that machine: rm ${record}` : ''
   const state = (await statIfExists(path)) ? 'was replaced' : 'does not exist'

@@ -4,8 +4,6 @@
  * data.
  */
 
-import { mkdir, rm } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
@@ -28,10 +26,9 @@ import { limiter } from '../../../lib/async/limiter.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
 import { isDeletedInUse } from '../../../lib/domain/data-copies/deleted-claims.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
-import { writeDurable } from '../../../lib/os/durable-file.ts'
-import { readTextIfExists } from '../../../lib/os/files.ts'
-import { isUnstored, readRecordFile, removeRecordFile, writeRecordFile } from '../../data-copies/record-files.ts'
 import { endUndoPeriod } from '../../data-copies/undo-periods.ts'
+import { json, TEXT } from '../../records/formats.ts'
+import { openRecords, type RecordFile } from '../../records/store.ts'
 
 const VolumeRecord = z.object({
   /** The volume's resourceVersion when the record was written. */
@@ -121,12 +118,12 @@ export function createVolumeRecords(volumes: Volumes, dataDir: string, log: Logg
     revision = next.revision,
   ): Promise<void> {
     const isChanged = !sameJson(stored, next)
-    const path = recordPath(dataDir, name)
-    if (!isChanged && !isUnstored(path)) return
+    const file = openVolumeFile(dataDir, name)
+    if (!isChanged && !file.isUnstored()) return
     const record = isChanged ? { ...next, revision } : next
     try {
       if (record.volume?.state === 'Bound') await endUndoPeriod(dataDir, name)
-      await writeRecordFile(path, `${JSON.stringify(record)}\n`)
+      await file.write(record)
     } catch (err) {
       log.warn({ err, volume: name }, 'failed to record the state of a volume, will retry')
     }
@@ -134,8 +131,8 @@ export function createVolumeRecords(volumes: Volumes, dataDir: string, log: Logg
 
   async function forget(name: string): Promise<void> {
     const { successor } = (await read(name)) ?? {}
-    await rm(claimPath(dataDir, name), { force: true })
-    if (successor === undefined || successor.followsDeletion) await removeRecordFile(recordPath(dataDir, name))
+    await openClaimFile(dataDir, name).remove()
+    if (successor === undefined || successor.followsDeletion) await openVolumeFile(dataDir, name).remove()
   }
 
   return {
@@ -147,26 +144,24 @@ export function createVolumeRecords(volumes: Volumes, dataDir: string, log: Logg
 }
 
 /** A plain file, because `apt purge` reads it too. */
-function claimPath(dataDir: string, name: string): string {
-  return join(dataDir, 'agent', 'volume-claims', name)
+function openClaimFile(dataDir: string, name: string): RecordFile<string> {
+  return openRecords(dataDir, 'volumeClaim', TEXT).file(name)
 }
 
 /** The claim that a directory belongs to, as `NAMESPACE/NAME`. */
 export async function readClaimKey(dataDir: string, name: string): Promise<string | undefined> {
-  return (await readTextIfExists(claimPath(dataDir, name))) || undefined
+  return (await openClaimFile(dataDir, name).read()) || undefined
 }
 
 export async function recordClaim(volume: Volume, dataDir: string): Promise<void> {
-  const path = claimPath(dataDir, volume.metadata.name)
+  const file = openClaimFile(dataDir, volume.metadata.name)
   const claimKey = claimKeyOf(volume) ?? ''
-  if ((await readTextIfExists(path)) === claimKey) return
-  await mkdir(dirname(path), { recursive: true })
-  await writeDurable(path, claimKey, 0o644)
+  if ((await file.read()) !== claimKey) await file.write(claimKey)
 }
 
 /** Whether a PersistentVolume has referred to this directory, even if the server no longer knows that volume. */
 export async function hasVolumeRecord(dataDir: string, name: string): Promise<boolean> {
-  return (await readRecordFile(recordPath(dataDir, name))) !== undefined
+  return (await openVolumeFile(dataDir, name).inspect()) !== undefined
 }
 
 /** A new volume is bound before it has a phase. */
@@ -206,16 +201,10 @@ function isNewerThanBackup(record: VolumeRecord, volume: Volume): boolean {
   return BigInt(record.revision) > backupRevision
 }
 
-function recordPath(dataDir: string, name: string): string {
-  return join(dataDir, 'agent', 'volume-records', name)
+function openVolumeFile(dataDir: string, name: string): RecordFile<VolumeRecord> {
+  return openRecords(dataDir, 'volume', json(VolumeRecord, { endsWithNewline: true })).file(name)
 }
 
-export async function readVolumeRecord(dataDir: string, name: string): Promise<VolumeRecord | undefined> {
-  const text = await readRecordFile(recordPath(dataDir, name))
-  if (text === undefined) return undefined
-  try {
-    return VolumeRecord.parse(JSON.parse(text))
-  } catch {
-    return undefined // a damaged record is written again
-  }
+export function readVolumeRecord(dataDir: string, name: string): Promise<VolumeRecord | undefined> {
+  return openVolumeFile(dataDir, name).read()
 }

@@ -1,17 +1,19 @@
 /** Identifies the directory of a `local` or `hostPath` volume, so that an empty one is not taken for it. */
-import { mkdir, stat } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
 import { isWithin } from '../../../lib/domain/backups/state-directories.ts'
 import { readBootID } from '../../../lib/os/boot.ts'
-import { syncDirectory, writeDurable } from '../../../lib/os/durable-file.ts'
-import { readTextIfExists } from '../../../lib/os/files.ts'
+import { syncDirectory } from '../../../lib/os/durable-file.ts'
 import { findMountPoint, listMounts, type Mount, resolveLinks } from '../../../lib/os/mount-points.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { isBlank, isSameDirectory } from '../../data-copies/contents.ts'
 import { isVolatile } from '../../data-copies/disks.ts'
+import { type Format, json } from '../../records/formats.ts'
+import { ignoreFullDisk, openRecords, type RecordDirectory, type RecordFile } from '../../records/store.ts'
 import { statIfExists } from './host-path.ts'
 
 type Volume = Readonly<PersistentVolume>
@@ -21,24 +23,30 @@ type Identity = z.output<typeof Identity>
 
 const SHARED_TYPE = /^(?:nfs4?|cifs|smb3|ceph|9p|virtiofs|afs|lustre|gfs2|ocfs2|gpfs|beegfs|fuse|fuse\.(?!mergerfs).+)$/
 
-const ignoreFullDisk = ignoreErrno('ENOSPC', 'EDQUOT')
-const exclusively = keyedLimiter()
-
-/** Has one file per volume that was seen here, named after its uid. Older agents leave the files empty. */
-export function userPathRecordsDirectory(dataDir: string): string {
-  return join(dataDir, 'agent', 'host-path-volumes')
+const IDENTITY_JSON = json(Identity, { endsWithNewline: true })
+/** An empty file is not damaged: older agents record only that they have seen the volume. */
+const FORMAT: Format<Identity | undefined> = {
+  ...IDENTITY_JSON,
+  parse: (text) => (text === '' ? undefined : IDENTITY_JSON.parse(text)),
 }
 
-export function userPathRecord({ metadata }: Volume, dataDir: string): string {
-  return join(userPathRecordsDirectory(dataDir), metadata.uid ?? '')
+const exclusively = keyedLimiter()
+
+/** Has one record per volume that was seen here, named after its uid. */
+export function openUserPathRecords(dataDir: string): RecordDirectory<Identity | undefined> {
+  return openRecords(dataDir, 'userPath', FORMAT)
+}
+
+export function userPathRecord({ metadata }: Volume, dataDir: string): RecordFile<Identity | undefined> {
+  return openUserPathRecords(dataDir).file(metadata.uid ?? '')
 }
 
 /** Whether the path is the recorded one, has files, or may be created by the volume's first pod. */
 export async function hasUserPath(volume: Volume, path: string, dataDir: string): Promise<boolean> {
   const { hostPath } = volume.spec
   if (hostPath === undefined && !(await statIfExists(path))?.isDirectory()) return false
-  const record = await readTextIfExists(userPathRecord(volume, dataDir))
-  const expected = parseIdentity(record)
+  const record = await userPathRecord(volume, dataDir).inspect()
+  const expected = record?.value
   const actual = await identifyPath(path)
   const expectsData = record !== undefined && !(await mayHaveBeenCleared(path, expected))
   if (actual === undefined) {
@@ -69,14 +77,12 @@ export async function identifyPath(path: string): Promise<Identity | undefined> 
 /** Writes only on a change. A full disk must not keep pods from starting, and the next check writes again. */
 export async function recordUserPath(volume: Volume, path: string, identity: Identity, dataDir: string): Promise<void> {
   const file = userPathRecord(volume, dataDir)
-  const text = `${JSON.stringify(identity)}\n`
-  await exclusively(file, async () => {
-    if ((await readTextIfExists(file)) === text) return
+  await exclusively(file.path, async () => {
+    if (isDeepStrictEqual(await file.read(), identity)) return
     // A power cut must not leave the record of a directory that the disk lacks. Not every file system can be flushed.
     await syncDirectory(dirname(path)).catch(() => undefined)
-    await mkdir(dirname(file), { recursive: true })
-    await writeDurable(file, text, 0o600)
-  }).catch((error: Error) => ignoreFullDisk(error.cause instanceof Error ? error.cause : error))
+    await file.write(identity)
+  }).catch(ignoreFullDisk)
 }
 
 /** Whether the path stores data that other machines lack. Undefined if it is missing. */
@@ -90,12 +96,4 @@ async function findMount(realPath: string): Promise<Pick<Mount, 'mountPoint' | '
   const types = new Map((await listMounts()).map(({ mountPoint, type }) => [mountPoint, type]))
   const mountPoint = findMountPoint(realPath, [...types.keys()])
   return { mountPoint, type: types.get(mountPoint) ?? '' }
-}
-
-function parseIdentity(record: string | undefined): Identity | undefined {
-  try {
-    return Identity.parse(JSON.parse(record ?? ''))
-  } catch {
-    return undefined // an empty or damaged record is written again
-  }
 }

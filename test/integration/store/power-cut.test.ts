@@ -20,8 +20,12 @@ import { removeDurable, writeDurable } from '../../../lib/os/durable-file.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { openObjectCache } from '../../../node-agent/object-cache.ts'
 import { fillIfEmpty, settleFills } from '../../../node-agent/pods/volumes/fill.ts'
+import { RECORD_TYPES } from '../../../node-agent/records/catalog.ts'
+import { TEXT } from '../../../node-agent/records/formats.ts'
+import { openRecords } from '../../../node-agent/records/store.ts'
 import { renameAll } from '../../../node-agent/volume-transfers/state-paths.ts'
 import { put, text, write } from '../../suites/store-backend.ts'
+import { openSample, RECORD_TYPE_NAMES } from '../../support/disks/agent-records.ts'
 import { mountCuttableDisk } from '../../support/disks/loop-disk.ts'
 import { startProduct } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -74,14 +78,23 @@ test("keeps the agent's cached object, and does not bring back a removed one", a
   await using disk = await mountCuttableDisk()
   const cache = openObjectCache(disk.directory, 'ConfigMap')
   const object = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'settings', uid: 'a1' } }
-  const load = async () => [...(await cache.load((file) => assert.unreachable(`${file} is damaged`))).values()]
+  const load = async () => [...(await cache.load()).values()]
   await cache.save([object])
   await disk.cutPower()
   assert.equal(await load(), [object])
 
   await cache.remove(['a1'])
   await disk.cutPower()
-  assert.equal(await load(), [])
+  assert.equal(await openRecords(disk.directory, 'ConfigMap', TEXT).listNames(), [])
+})
+
+// test/unit/node-agent/records/power-cuts.test.ts checks each sync of each record.
+test("keeps all of the agent's durable records", async () => {
+  await using disk = await mountCuttableDisk()
+  const types = RECORD_TYPE_NAMES.filter((type) => !('toleratesPowerCut' in RECORD_TYPES[type]))
+  for (const type of types) await openSample(disk.directory, type).write(CONTENT)
+  await disk.cutPower()
+  for (const type of types) assert.is(await openSample(disk.directory, type).read(), CONTENT, type)
 })
 
 test("keeps a daemon's list of servers", async () => {

@@ -14,6 +14,8 @@ const test = suite('text rules')
 const refused: readonly [string, string, string][] = [
   ['a test that sleeps', 'test/unit/a.test.ts', 'await delay' + '(5)'],
   ['a test that keeps others from running', 'test/unit/a.test.ts', 'test.only' + "('x', f)"],
+  ['a record that bypasses the store', 'node-agent/a.ts', 'await writeDurable(path, text, 0o600)'],
+  ['JSON that bypasses the store', 'node-agent/a.ts', 'await writeFile(path, JSON.stringify(state))'],
   ['unfinished work', 'crds/a.ts', '// TO' + 'DO later'],
   ['a host-specific path', 'crds/a.ts', "const dir = '/wo" + "rk/main'"],
   ['a host-specific home directory', '.ci/run', 'cp a /ro' + 'ot/.b'],

@@ -5,8 +5,9 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { openObjectCache } from '../../../node-agent/object-cache.ts'
-import { openRecords } from '../../../node-agent/units/agent-state.ts'
+import { type ObjectCache, openObjectCache } from '../../../node-agent/object-cache.ts'
+import { openUnitRecords } from '../../../node-agent/units/agent-state.ts'
+import { captureDamage } from '../../support/fakes/record-damage.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('agent: copies of bound objects')
@@ -17,8 +18,11 @@ function unit(uid: string, note = ''): ApiObject {
   return { apiVersion: 'flotilla.dev/v1', kind: 'Unit', metadata: { name: `${uid}.service`, uid }, spec: { note } }
 }
 
-const noDamage = (file: string): never => {
-  throw new Error(`damaged: ${file}`)
+async function loadIntact(cache: ObjectCache<ApiObject>): Promise<ReadonlyMap<string, ApiObject>> {
+  const damage = captureDamage()
+  const found = await cache.load()
+  assert.equal(damage.files, [])
+  return found
 }
 
 test('a cached object is found by its UID', async () => {
@@ -26,7 +30,7 @@ test('a cached object is found by its UID', async () => {
   await copies.save([unit('a'), unit('b')])
   await copies.save([unit('b', 'newer')])
   await copies.remove(['a', 'never-kept'])
-  const found = await copies.load(noDamage)
+  const found = await loadIntact(copies)
   assert.equal([...found], [['b', unit('b', 'newer')]])
 })
 
@@ -37,7 +41,7 @@ test('a cached object is readable only by its owner', async () => {
 })
 
 test('a new cache directory has no objects', async () => {
-  assert.is((await openObjectCache(tempDir(), 'Unit').load(noDamage)).size, 0)
+  assert.is((await loadIntact(openObjectCache(tempDir(), 'Unit'))).size, 0)
 })
 
 test('a corrupt cached object is reported and does not hide the others', async () => {
@@ -45,8 +49,8 @@ test('a corrupt cached object is reported and does not hide the others', async (
   const copies = openObjectCache(dataDir, 'Unit')
   await copies.save([unit('a')])
   writeFileSync(join(dataDir, 'agent/objects/Unit/b.json'), '{"metadata":')
-  const damaged: string[] = []
-  const found = await copies.load((file) => damaged.push(file))
+  const damaged = captureDamage().files
+  const found = await copies.load()
   assert.equal([...found.keys()], ['a'])
   assert.equal(damaged, [join(dataDir, 'agent/objects/Unit/b.json')])
 })
@@ -79,18 +83,18 @@ test('no acknowledged cache write is lost or torn by kill -9', async () => {
   }
   child.kill('SIGKILL')
   await once(child, 'exit')
-  const found = await openObjectCache(dataDir, 'Unit').load(noDamage)
+  const found = await loadIntact(openObjectCache(dataDir, 'Unit'))
   assert.is(found.size, 4)
   for (const copy of found.values()) assert.ok((copy.spec as { n: number }).n >= acknowledged)
 })
 
 test('records persist, and a partially written file is read as empty', async () => {
   const dataDir = tempDir()
-  const records = openRecords(dataDir)
+  const records = openUnitRecords(dataDir)
   assert.is((await records.load()).size, 0)
   const record = { uid: 'a', name: 'a.service', unitName: 'a.service', hash: 'h', epoch: 'e', started: true }
   await records.save(new Map([['a', record]]))
-  assert.equal([...(await openRecords(dataDir).load())], [['a', record]])
+  assert.equal([...(await openUnitRecords(dataDir).load())], [['a', record]])
   mkdirSync(join(dataDir, 'agent'), { recursive: true })
   const file = join(dataDir, 'agent', 'records.json')
   writeFileSync(file, readFileSync(file, 'utf8').slice(0, 20))

@@ -23,7 +23,7 @@ let inventory: Inventory
 
 test.before.each(async () => {
   root = await mkdtemp(join(tmpdir(), 'flotilla-state-'))
-  const ledger = await openLedger(join(root, 'ledger'), log)
+  const ledger = await openLedger(root)
   inventory = { ledger, users: new Map(), log, ...createStateLocks() } as unknown as Inventory
 })
 test.after.each(() => rm(root, { recursive: true }))

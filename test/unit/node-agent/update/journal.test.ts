@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EMPTY_JOURNAL, type Journal, openJournal, type UpdateAttempt } from '../../../../node-agent/update/journal.ts'
+import { captureDamage } from '../../../support/fakes/record-damage.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('the journal of an update')
@@ -14,17 +15,13 @@ const REJECTED = [{ version: '1.9', reason: 'TooOld' }]
 
 function open(text?: string) {
   const dataDir = tempDir()
-  const errors: string[] = []
+  const errors = captureDamage().messages
   const place = join(dataDir, 'agent', 'update.json')
   if (text !== undefined) {
     mkdirSync(join(dataDir, 'agent'))
     writeFileSync(place, text)
   }
-  return {
-    place,
-    errors,
-    file: openJournal(dataDir, { error: (_: object, reported?: string) => void errors.push(reported ?? '') }),
-  }
+  return { place, errors, file: openJournal(dataDir) }
 }
 
 test('the next agent reads the saved journal', async () => {
@@ -58,7 +55,7 @@ test('a corrupt journal is logged and treated as empty', async () => {
 
 test('a 0.1.0 journal gains a source for a rejected bundle, but not for a release that did not boot', async () => {
   const dataDir = tempDir()
-  const journal = openJournal(dataDir, { error: () => {} })
+  const journal = openJournal(dataDir)
   const reasons = ['Incompatible: the file holds 3.0', '2.0 did not boot']
   await journal.save({ ...EMPTY_JOURNAL, rejected: reasons.map((reason) => ({ version: '2.0', reason })) })
   assert.equal(
