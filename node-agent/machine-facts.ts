@@ -5,37 +5,33 @@ import { DISK_FAILURE } from '../crds/machine/machine-faults.ts'
 import { withDeadline } from '../lib/time/deadline.ts'
 import packageFile from '../package.json' with { type: 'json' }
 import { cloudConfigWatch } from './cloud-config/record.ts'
-import type { EarlyErasures } from './data-copies/early-erasures.ts'
 import type { LoadedImages } from './images/index.ts'
-import { describeCrashes } from './machine/crashes.ts'
-import { readExpiryWarnings } from './machine/expiry-warnings.ts'
+import type { ConditionRegistry } from './machine/conditions.ts'
 import { type Facts, readFacts } from './machine/facts.ts'
 import type { MachineFacts } from './machine/status.ts'
 import type { SubsystemState } from './machine/subsystem-state.ts'
 import type { AgentOptions } from './options.ts'
 import { idleEngineState } from './pods/engine.ts'
-import type { PressureMonitor } from './pods/pressure/monitor.ts'
 import type { Offenders } from './pressure/offenders.ts'
 import type { AgentEndpoint } from './server/server.ts'
 
 interface Reporters {
   readonly loadedImages: LoadedImages
-  readonly copies: EarlyErasures
+  readonly conditions: ConditionRegistry
   readonly offenders: Offenders
 }
 
 const READ_TIMEOUT_MS = 3_000
 
 export function createMachineFactsReader(
-  { driver, address, renewal, serve, dockerSocket, dataDir, allowedUnsafeSysctls = [] }: AgentOptions,
+  { driver, address, renewal, dockerSocket, dataDir, allowedUnsafeSysctls = [] }: AgentOptions,
   endpoint: AgentEndpoint | undefined,
   manager: SubsystemState,
-  pressure: PressureMonitor,
-  { loadedImages, copies, offenders }: Reporters,
+  { loadedImages, conditions, offenders }: Reporters,
 ): () => Promise<MachineFacts> {
   const hasSystemd = driver.kind === 'system' || driver.kind === 'user'
   const checkCloudConfig = cloudConfigWatch(dataDir)
-  const hasFailedDisk = (): boolean => manager.diskFailures?.some(({ type }) => type === DISK_FAILURE) ?? false
+  const hasFailedDisk = (): boolean => conditions.find(DISK_FAILURE) !== undefined
   const readHost = withLastResult<Facts>(async (last) => {
     if (last && hasFailedDisk()) return last
     const facts = await readFacts({ hasSystemd, address })
@@ -59,19 +55,7 @@ export function createMachineFactsReader(
       driver: driver.kind,
       driverError: manager.driverError,
       network: manager.network,
-      dns: manager.dns,
-      serverOutage: manager.serverOutage,
-      ingress: manager.ingress,
       failedBackends: manager.failedBackends,
-      pressure: pressure.conditions(),
-      warnings: [
-        pressure.diskWarning() ?? [],
-        describeCrashes(manager.crashesMs ?? [], Date.now()) ?? [],
-        copies.describeEarlyErasures() ?? [],
-        readExpiryWarnings(renewal, serve?.tls),
-      ].flat(),
-      manifests: manager.manifests,
-      failingLoops: manager.failingLoops,
       update: manager.update,
       listens: manager.listens,
       portConflicts: manager.portConflicts,
@@ -80,7 +64,6 @@ export function createMachineFactsReader(
       ...manager.containerFiles,
       offenders: offenders.list(),
       cloudConfig,
-      diskFailures: manager.diskFailures,
       docker: manager.docker.isUsed ? manager.docker : idleEngineState(dockerSocket),
       authorities: renewal?.authorities,
       endpoint: endpoint && { address: endpointAddress(endpoint, facts), port: endpoint.port },

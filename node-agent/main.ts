@@ -2,6 +2,7 @@
 
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import type { Condition } from '../crds/kind/metadata.ts'
 import type { Machine } from '../crds/machine/machine.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import { createRecorder, type EventRecorder } from '../lib/controller/events.ts'
@@ -12,25 +13,26 @@ import { DEFAULT_LEASE_DURATION_MS } from '../lib/time/timeouts.ts'
 import { backupsRunnable } from './backups/index.ts'
 import { openCompatUnits } from './compat-units/index.ts'
 import { createDataCopies, type DataCopies } from './data-copies/index.ts'
+import { ownDnsCondition } from './dns/index.ts'
 import { legacyListeners } from './etcd-v2-forward/listeners.ts'
 import { type LoadedImages, openLoadedImages } from './images/index.ts'
 import { createImageSessions } from './images/sessions.ts'
 import { BackendMonitor } from './ingress/backend-monitor.ts'
-import { ingressRunnable } from './ingress/index.ts'
-import type { IngressOptions } from './ingress/state.ts'
+import { ingressRunnable, ownIngressConditions } from './ingress/index.ts'
 import { Traffic } from './ingress/traffic.ts'
 import { openLogArchive } from './logs/archive.ts'
 import { createLogSearch } from './logs/endpoint.ts'
 import { lostMachinesRunnable } from './lost-machines/index.ts'
 import { isWorkloadProcess } from './lost-machines/workloads.ts'
 import type { Renewal } from './machine/certificate.ts'
+import { type ConditionRegistry, createConditionRegistry } from './machine/conditions.ts'
 import { crashDetector } from './machine/crashes.ts'
 import { diskQueueRunnables } from './machine/disk-queues.ts'
 import { diskMonitor } from './machine/disks/monitor.ts'
-import type { DiskUsers } from './machine/disks/targets.ts'
+import { ownExpiryWarnings } from './machine/expiry-warnings.ts'
 import { readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
-import { localServerRunnable } from './machine/local-server.ts'
+import { localServerRunnables } from './machine/local-server.ts'
 import { runMonitored } from './machine/loop-health.ts'
 import { createMembership } from './machine/membership.ts'
 import { openRebootReporter, type RebootReporter } from './machine/reboots.ts'
@@ -38,6 +40,7 @@ import { type Registration, registration, waitUntilNameIsFree } from './machine/
 import { type MachineFacts, statusChange } from './machine/status.ts'
 import { initialSubsystemState, reportTo, type SubsystemState } from './machine/subsystem-state.ts'
 import { createMachineFactsReader } from './machine-facts.ts'
+import { ownNetworkConditions } from './network/conditions.ts'
 import { createRestartGuard, type RestartGuard } from './network/docker/restart-guard.ts'
 import { createMachineNetwork, type MachineNetwork, type NetworkState } from './network/index.ts'
 import { createPolicies } from './network-policy/index.ts'
@@ -55,7 +58,7 @@ import { createDelegatedAccess } from './server/delegated-access.ts'
 import { type AgentEndpoint, serveAgent } from './server/server.ts'
 import { type MachineServices, servicesRunnable } from './services/index.ts'
 import { openStateCopies } from './state-copies/index.ts'
-import { type ManifestState, openStaticObjects, type StaticObjects } from './static/index.ts'
+import { openStaticObjects } from './static/index.ts'
 import { createMachineStats, type MachineStats } from './stats/index.ts'
 import { UsageRecorder } from './stats/recorder.ts'
 import { createExclusive } from './units/exclusive.ts'
@@ -66,13 +69,22 @@ import { createVolumeReceiver } from './volume-transfers/index.ts'
 import { createVolumeStreams } from './volume-transfers/streams.ts'
 import { createPodsRunnable, createUnitsRunnable } from './workload-runnables.ts'
 
+interface SubsystemOptions extends AgentOptions {
+  readonly conditions: ConditionRegistry
+}
+
 /**
  * Runs until `signal` aborts, and leaves all units running. Rejects if startup fails (the endpoint's address is in use,
  * or the data directory is unreadable). Waits for an unreachable server or service manager.
  */
-export async function runAgent(options: AgentOptions): Promise<void> {
-  const { client, name, driver, dataDir, renewal, leaseDurationMs = DEFAULT_LEASE_DURATION_MS, log, signal } = options
-  setDamageLog(log)
+export function runAgent(options: AgentOptions): Promise<void> {
+  setDamageLog(options.log)
+  return runSubsystems({ ...options, conditions: createConditionRegistry() })
+}
+
+async function runSubsystems(options: SubsystemOptions): Promise<void> {
+  const { client, name, driver, dataDir, renewal, conditions, log, signal } = options
+  const { leaseDurationMs = DEFAULT_LEASE_DURATION_MS } = options
   const machineOptions = { ...options, machineName: name }
   const copies = createDataCopies(machineOptions)
   const pressure = await openPressureMonitor({ ...options, listCopies: copies.informer.list })
@@ -99,19 +111,15 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     checkRestart: stateCopies.checkRestart,
     signal: stopping.signal,
   })
-  const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure, {
-    loadedImages,
-    copies,
-    offenders,
-  })
+  const readMachineFacts = createMachineFactsReader(options, endpoint, manager, { loadedImages, conditions, offenders })
   const reboots = await openRebootReporter({ client, machineName: name, dataDir, events })
   const reporters = { readMachineFacts, reboots }
   const { register, updates } = await createRegistrationAndUpdates(options, manager, reporters, loadedImages)
   renewal?.onCheck(register.wake)
-  pressure.subscribe(register.wake)
+  ownExpiryWarnings(conditions, renewal, options.serve?.tls)
   offenders.subscribe(register.wake)
   const network = await createNetwork(options, manager, register, restartGuard)
-  const own = await openManifests(options, manager, register)
+  const own = await openStaticObjects({ ...machineOptions, directory: options.manifests ?? join(dataDir, 'manifests') })
   const exclusive = createExclusive({ driver, leaseDurationMs, nowUs: monotonicUs, log })
   const membership = createMembership(client, register, log)
   const asMember = { ...options, client: membership.client }
@@ -124,19 +132,23 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const workloads = createWorkloads(options, manager)
   const diskWriters = new DiskGuard({ ...machineOptions, workloads, pressure, offenders, listCopies: records.list })
   const podHistory = { identities, logArchive, diskWriters, offenders, onVolumeSize: usage.sizes.setVolume }
-  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, ...podHistory, copies })
+  const pods = createPodsRunnable(asMember, manager, register, conditions, { ...podDeps, ...podHistory, copies })
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
     return exclusive.renewed(sentAtUs)
   }
   const beat = heartbeat({ ...machineOptions, leaseDurationMs, reboots, onRenewed, onOutcome: membership.observe })
-  const ingress = ingressRunnable({ ...machineOptions, network, events, ...proxy, ...proxyReports(manager, register) })
+  const proxyReports = {
+    onState: ownIngressConditions(conditions),
+    onFailedBackends: reportTo(manager, 'failedBackends', register),
+  }
+  const ingress = ingressRunnable({ ...machineOptions, network, events, ...proxy, ...proxyReports })
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers, loadedImages]
   const stores = [copies, stateCopies, identities, logArchive]
   const { dockerDirectories } = pressure
   const parts = [
-    createDiskMonitor(options, manager, register, { dockerDirectories, listCopies: records.list }),
-    ...createAuxiliaryRunnables(options, manager, register),
+    diskMonitor({ ...options, dockerDirectories, listCopies: records.list, hasSystemUnits: driver.kind === 'system' }),
+    ...createAuxiliaryRunnables(options, manager),
     guardRunnable({ ...options, workloads, offenders }),
     diskWriters,
     backupsRunnable({ ...options, copies }),
@@ -150,22 +162,11 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     ...stores,
     restoreTestsRunnable({ ...options, network, services, loadedImages, isConfined: driver.slices !== undefined }),
   ]
-  const onCondition = reportTo(manager, 'failingLoops', register)
   try {
-    await runMonitored(group('agent', parts), { conditions: register.conditions, onCondition }, signal)
+    await runMonitored(group('agent', parts), { conditions, storedConditions: register.storedConditions }, signal)
   } finally {
     stopping.abort()
     await endpoint?.closed
-  }
-}
-
-function proxyReports(
-  manager: SubsystemState,
-  register: Registration,
-): Pick<IngressOptions, 'onState' | 'onFailedBackends'> {
-  return {
-    onState: reportTo(manager, 'ingress', register),
-    onFailedBackends: reportTo(manager, 'failedBackends', register),
   }
 }
 
@@ -196,7 +197,7 @@ async function openEndpoint(
 }
 
 function createMeters(
-  { client, name: machineName, driver, dataDir, serve, log }: AgentOptions,
+  { client, name: machineName, driver, dataDir, serve, conditions, log }: SubsystemOptions,
   subsystems: SubsystemState,
   identities: PodIdentities,
   copies: DataCopies,
@@ -207,7 +208,7 @@ function createMeters(
   readonly backends: BackendMonitor
 } {
   const listCopies = copies.informer.list
-  const usage = new UsageRecorder({ client, machineName, dataDir, identities, subsystems, listCopies, log })
+  const usage = new UsageRecorder({ client, machineName, dataDir, identities, subsystems, conditions, listCopies, log })
   const load = createMachineStats({ machineName, driver, pods: () => subsystems.pods, dataDir, usage })
   // Without an endpoint, no server can collect the history, and the recorder does not run.
   return { usage, load, traffic: new Traffic(dataDir, serve && usage.requests), backends: new BackendMonitor() }
@@ -222,13 +223,13 @@ function createWorkloads({ driver }: AgentOptions, manager: SubsystemState): Wor
 }
 
 function createServicesRunnable(
-  options: AgentOptions & { readonly events: EventRecorder },
+  options: SubsystemOptions & { readonly events: EventRecorder },
   network: MachineNetwork,
   manager: SubsystemState,
   register: Registration,
 ): MachineServices {
   const hasDnsService = options.driver.kind === 'system' && !options.isTemporary
-  const onDnsState = reportTo(manager, 'dns', register)
+  const onDnsState = ownDnsCondition(options.conditions)
   const reportConflicts = reportTo(manager, 'portConflicts', register)
   return servicesRunnable({
     ...options,
@@ -253,25 +254,15 @@ function createLostMachinesRunnable(
   return lostMachinesRunnable({ client, machineName, dataDir, network, isWorkload, onUnreachable, readRules, log })
 }
 
-function createDiskMonitor(
-  { dataDir, driver, log }: AgentOptions,
-  manager: SubsystemState,
-  register: Registration,
-  users: Pick<DiskUsers, 'dockerDirectories' | 'listCopies'>,
-): Runnable {
-  const onConditions = reportTo(manager, 'diskFailures', register)
-  return diskMonitor({ ...users, dataDir, hasSystemUnits: driver.kind === 'system', onConditions, log })
-}
-
-function createAuxiliaryRunnables(options: AgentOptions, manager: SubsystemState, register: Registration): Runnable[] {
-  const { client, dataDir, servers, etcdV2, renewal, log } = options
+function createAuxiliaryRunnables(options: SubsystemOptions, manager: SubsystemState): Runnable[] {
+  const { client, driver, conditions, servers, etcdV2, renewal, log } = options
   const machine = { client, address: () => manager.hostAddress, pods: () => manager.pods, log }
   return [
-    crashDetector({ dataDir, log, onState: reportTo(manager, 'crashesMs', register) }),
+    crashDetector(options),
     ...diskQueueRunnables(options),
     ...(servers ? [servers.follow(client)] : []),
     ...(renewal ? [renewal] : []),
-    ...(options.driver.kind === 'system' ? [localServerRunnable(reportTo(manager, 'serverOutage', register))] : []),
+    ...localServerRunnables(conditions, driver.kind === 'system'),
     ...(etcdV2 ? legacyListeners({ ...etcdV2, onTlsRenewal: renewal?.subscribe, machine, log }) : []),
   ]
 }
@@ -292,7 +283,7 @@ function requestTrustedCAs(renewal: Renewal | undefined, { metadata }: Readonly<
 }
 
 async function createRegistrationAndUpdates(
-  options: AgentOptions,
+  options: SubsystemOptions,
   manager: SubsystemState,
   reporters: { readonly readMachineFacts: () => Promise<MachineFacts>; readonly reboots: RebootReporter },
   loadedImages: LoadedImages,
@@ -306,14 +297,25 @@ async function createRegistrationAndUpdates(
     loadedImages.onMachineChange(machine)
     serve?.reverseTunnels?.onMachineChange(machine)
   }
-  const register = registration({ client, machineName: name, leaseDurationMs, log, ...reporters, onMachine })
+  const register = registration({
+    client,
+    machineName: name,
+    leaseDurationMs,
+    log,
+    ...reporters,
+    conditions: options.conditions,
+    onMachine,
+  })
   loadedImages.subscribe(register.wakeNow)
   const onState = (state: UpdateState): void => {
     manager.update = state
     register.wake()
   }
-  const conditions = async () =>
-    statusChange({ metadata: { name } }, await reporters.readMachineFacts(), new Date())?.conditions ?? []
+  const conditions = async (): Promise<readonly Condition[]> => {
+    const machine = { metadata: { name } }
+    const facts = { ...(await reporters.readMachineFacts()), reports: options.conditions.collect(machine) }
+    return statusChange(machine, facts, new Date())?.conditions ?? []
+  }
   const pods = () => manager.pods
   const updates = machineUpdates({ client, driver, dataDir, dockerSocket, bootID, pods, conditions, onState, log })
   return { register, updates }
@@ -325,20 +327,8 @@ async function guardName(options: AgentOptions): Promise<void> {
   await waitUntilNameIsFree({ ...options, machineName, machineID, leaseDurationMs }, options.signal)
 }
 
-function openManifests(
-  { name: machineName, dataDir, manifests: directory = join(dataDir, 'manifests'), log }: AgentOptions,
-  manager: SubsystemState,
-  register: Registration,
-): Promise<StaticObjects> {
-  const onState = (state: ManifestState): void => {
-    manager.manifests = state
-    register.wake()
-  }
-  return openStaticObjects({ directory, machineName, dataDir, onState, log })
-}
-
 async function createNetwork(
-  options: AgentOptions,
+  options: SubsystemOptions,
   subsystems: SubsystemState,
   register: Registration,
   restartGuard: RestartGuard,
@@ -348,6 +338,7 @@ async function createNetwork(
     subsystems.network = state
     register.wake()
   }
+  ownNetworkConditions(options.conditions, () => subsystems.network)
   const isPodAddress = (address: string) =>
     subsystems.pods.some(({ sandboxes }) => sandboxes.some((sandbox) => sandbox.address === address))
   const shared = { ...options, isPodAddress, restartGuard }

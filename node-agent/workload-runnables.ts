@@ -3,6 +3,7 @@ import { DISK_FAILURE } from '../crds/machine/machine-faults.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import type { EventRecorder } from '../lib/controller/events.ts'
 import type { Runnable } from '../lib/controller/runnable.ts'
+import type { ConditionRegistry } from './machine/conditions.ts'
 import { readAllocatable, readEpoch } from './machine/facts.ts'
 import type { Registration } from './machine/registration.ts'
 import { reportTo, type SubsystemState } from './machine/subsystem-state.ts'
@@ -72,6 +73,7 @@ export function createPodsRunnable(
   }: AgentOptions,
   manager: SubsystemState,
   register: Registration,
+  conditions: ConditionRegistry,
   others: Omit<PodsOptions, 'client' | 'machineName' | 'dataDir' | 'log' | 'address' | 'room'>,
 ): Runnable {
   const linkLogs = driver.kind === 'system' ? createLogLinks(log) : undefined
@@ -93,8 +95,8 @@ export function createPodsRunnable(
     onPodControl: (control) => {
       manager.podControl = control
     },
-    diskFailure: () => manager.diskFailures?.find(({ type }) => type === DISK_FAILURE)?.message,
-    conditions: register.conditions,
+    diskFailure: () => conditions.find(DISK_FAILURE)?.message,
+    conditions: register.storedConditions,
     onTlsRenewal: renewal?.subscribe,
     onEngine: reportTo(manager, 'docker', register),
     onContainerFiles: reportTo(manager, 'containerFiles', register),

@@ -8,6 +8,7 @@ import { run } from '../../lib/os/command.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { createCacheWriter } from '../cache-writer.ts'
 import { type Checkpoint, createCheckpoint } from '../last-known.ts'
+import type { ConditionRegistry } from '../machine/conditions.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import { claimableAddress } from '../network/service-overlap.ts'
 import type { Objects } from '../services/known-services.ts'
@@ -26,6 +27,8 @@ import {
 } from './server.ts'
 
 const SERVICE = 'flotilla-names.service'
+/** Present only if a DNS server loops back to the machine. */
+const NAMES_READY = 'NamesReady'
 
 export interface DnsManagerOptions extends DnsServerOptions {
   readonly network: Pick<MachineNetwork, 'machines' | 'services'>
@@ -40,6 +43,17 @@ export interface DnsManager {
   sync(objects: Objects): Promise<void>
   /** Call after the signal has fired. `isPermanent` means that the pod network was removed. */
   stop(isPermanent: boolean): Promise<void>
+}
+
+/** Returns the manager's `onState`. */
+export function ownDnsCondition(conditions: ConditionRegistry): (state: DnsState | undefined) => void {
+  const owner = conditions.own([NAMES_READY])
+  return (state) => {
+    if (state === undefined) return owner.set([])
+    const { isReady, message } = state
+    const reason = isReady ? 'PassedOver' : 'LeadsBack'
+    owner.set([{ type: NAMES_READY, status: isReady ? 'True' : 'False', reason, message }])
+  }
 }
 
 export function createDnsManager(options: DnsManagerOptions, signal: AbortSignal): DnsManager {

@@ -5,6 +5,9 @@ import { createInformer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { AGAIN, createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import { INGRESS_READY } from '../../lib/domain/ingress/class.ts'
+import { INGRESS_EXCLUDED, isExcluded } from '../../lib/domain/ingress/machines.ts'
+import type { ConditionRegistry, OwnedCondition } from '../machine/conditions.ts'
 import { type IngressOptions, RUN_DIRECTORY } from './state.ts'
 
 export function ingressRunnable(options: IngressOptions): Runnable {
@@ -31,4 +34,21 @@ export function ingressRunnable(options: IngressOptions): Runnable {
     await watching
   }
   return { name: 'ingress', start }
+}
+
+const EXCLUDED: OwnedCondition = {
+  type: INGRESS_EXCLUDED,
+  reason: 'Excluded',
+  message: 'the machine runs no ingress proxy',
+}
+
+/** Returns the runnable's `onState`. The proxy outlasts a restart of the agent, so IngressReady does too. */
+export function ownIngressConditions(conditions: ConditionRegistry): IngressOptions['onState'] {
+  const readiness = conditions.own([INGRESS_READY], { keepsStored: true })
+  let hasNoProxy = false
+  conditions.own([INGRESS_EXCLUDED]).set((machine) => (hasNoProxy && isExcluded(machine) ? [EXCLUDED] : []))
+  return (state) => {
+    hasNoProxy = state === null
+    readiness.set(state ? [{ type: INGRESS_READY, ...state }] : [])
+  }
 }

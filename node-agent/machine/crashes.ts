@@ -10,6 +10,7 @@ import { aborted } from '../../lib/time/clock.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import { json } from '../records/formats.ts'
 import { openRecord, type RecordFile } from '../records/store.ts'
+import type { ConditionRegistry } from './conditions.ts'
 
 const BootRecord = z.object({
   /** The boot in which the agent runs. Absent once it has stopped in an orderly way. */
@@ -22,8 +23,7 @@ type BootRecord = z.output<typeof BootRecord>
 interface Options {
   readonly dataDir: string
   readonly log: Logger
-  /** Called once, with the recent crashes. */
-  readonly onState: (crashesMs: readonly number[]) => void
+  readonly conditions: ConditionRegistry
 }
 
 /** How the previous boot ended. */
@@ -40,7 +40,8 @@ const PROBLEM_MS = 3_600_000
 const MIN_REPEATED = 3
 const MAX_RECORDED = 100
 
-export function crashDetector({ dataDir, log, onState }: Options): Runnable {
+export function crashDetector({ dataDir, log, conditions }: Options): Runnable {
+  const owner = conditions.own([HOST_CRASHED])
   const file = openBootRecord(dataDir)
   const save = (record: BootRecord): Promise<void> =>
     file.write(record).catch((err: unknown) => log.warn({ err }, 'failed to record the boot'))
@@ -50,7 +51,7 @@ export function crashDetector({ dataDir, log, onState }: Options): Runnable {
     const hasCrashed = previous.bootID !== undefined && previous.bootID !== bootID
     if (hasCrashed) log.warn('the host restarted without shutting down')
     const crashesMs = [...previous.crashesMs, ...(hasCrashed ? [readBootTimeMs()] : [])].slice(-MAX_RECORDED)
-    onState(crashesMs)
+    owner.set(() => [describeCrashes(crashesMs, Date.now())])
     await save({ bootID, crashesMs })
     await aborted(signal)
     await save({ crashesMs })

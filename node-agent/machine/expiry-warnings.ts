@@ -5,11 +5,18 @@ import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { KEYRING } from '../../lib/os/installation.ts'
 import { bundleExpiryMs, describeExpiry, KEYRING_WARNING_MS, needsReplacement } from '../../lib/pki/expiry.ts'
 import type { MachineTls, Renewal } from './certificate.ts'
+import type { ConditionRegistry } from './conditions.ts'
 
-export function readExpiryWarnings(renewal: Renewal | undefined, tls: MachineTls | undefined): MachineWarning[] {
-  const nowMs = Date.now()
-  const certificate = renewal ? checkRenewal(renewal, nowMs) : checkEmbeddedCertificate(tls, nowMs)
-  return [certificate, checkKeyring(readTextOrEmpty(KEYRING), nowMs)].filter((warning) => warning !== undefined)
+export function ownExpiryWarnings(
+  conditions: ConditionRegistry,
+  renewal: Renewal | undefined,
+  tls: MachineTls | undefined,
+): void {
+  conditions.own(['CertificateExpiring', 'KeyringExpiring']).set(() => {
+    const nowMs = Date.now()
+    const certificate = renewal ? checkRenewal(renewal, nowMs) : checkEmbeddedCertificate(tls, nowMs)
+    return [certificate, checkKeyring(readTextOrEmpty(KEYRING), nowMs)]
+  })
 }
 
 function checkRenewal({ failure }: Renewal, nowMs: number): MachineWarning | undefined {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { runLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
-import type { ServerOutage } from '../../lib/domain/machines/server-down.ts'
+import { SERVER_DOWN, type ServerOutage } from '../../lib/domain/machines/server-down.ts'
 import { run } from '../../lib/os/command.ts'
 import {
   EXIT_REMOVED,
@@ -13,6 +13,7 @@ import {
   SERVER_RUN_DIR,
   SERVING_FILE,
 } from '../../lib/os/server-service.ts'
+import type { ConditionRegistry } from './conditions.ts'
 
 /** A server that does not serve. */
 export interface ServerObservation {
@@ -27,16 +28,20 @@ const POLL_MS = 5_000
 const MIN_REPORT_AGE_MS = 60_000
 const SHOW_SERVICE = ['show', '--property=ActiveState,Job,Result,ExecMainStatus', 'flotilla-server.service']
 
-export function localServerRunnable(onOutage: (outage: ServerOutage | undefined) => void): Runnable {
+/** Only a machine with the system's service manager can have a server to watch. */
+export function localServerRunnables(conditions: ConditionRegistry, hasSystemUnits: boolean): Runnable[] {
+  const owner = conditions.own([SERVER_DOWN])
+  if (!hasSystemUnits) return []
   const track = createOutageTracker()
   const start = (signal: AbortSignal): Promise<void> => {
     const sync = async (): Promise<Result> => {
-      onOutage(track(await observeServer(signal), performance.now()))
+      const outage = track(await observeServer(signal), performance.now())
+      owner.set([outage && { type: SERVER_DOWN, ...outage }])
       return DONE
     }
     return runLoop({ sync, resyncMs: POLL_MS }, signal)
   }
-  return { name: 'local server', start }
+  return [{ name: 'local server', start }]
 }
 
 /** Undefined if the host has no server, or it serves. Never rejects. */

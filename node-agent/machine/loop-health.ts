@@ -10,13 +10,14 @@ import { RECONCILE_FAILING } from '../../lib/domain/machines/reconcile-failing.t
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
+import type { ConditionRegistry } from './conditions.ts'
 
 type Conditions = readonly Pick<NewCondition, 'type' | 'status'>[]
 
 interface Options {
+  readonly conditions: Pick<ConditionRegistry, 'own'>
   /** The Machine's current conditions. */
-  readonly conditions: () => Conditions
-  readonly onCondition: (condition: NewCondition | undefined) => void
+  readonly storedConditions: () => Conditions
   readonly clock?: Clock
 }
 
@@ -40,18 +41,19 @@ const EXPLAINED_BY: Readonly<Record<string, readonly string[]>> = {
 
 /** Runs `agent`, and monitors all loops and controllers in it. */
 export async function runMonitored(agent: Runnable, options: Options, signal: AbortSignal): Promise<void> {
-  const { conditions, onCondition, clock = systemClock } = options
+  const { conditions, storedConditions, clock = systemClock } = options
+  const owner = conditions.own([RECONCILE_FAILING])
   // The caller's signal may also be that of a server or another agent in this process.
   const scope = childController(signal)
   const monitor = monitorLoops(scope.signal, clock)
   let reported = { loops: '', atMs: 0 }
   const sync = async (): Promise<Result> => {
-    const problems = monitor.check((subsystem, error) => isExplained(subsystem, error, conditions()))
+    const problems = monitor.check((subsystem, error) => isExplained(subsystem, error, storedConditions()))
     const loops = problems.map(describeLoop).join()
     const nowMs = clock.monotonicMs()
     if (loops === reported.loops && nowMs - reported.atMs < REFRESH_MS) return DONE
     reported = { loops, atMs: nowMs }
-    onCondition(buildCondition(problems))
+    owner.set([buildCondition(problems)])
     return DONE
   }
   const checking = createLoop(clock).run({ sync, resyncMs: CHECK_MS }, scope.signal)

@@ -34,7 +34,7 @@ export function createMembership(client: ApiClient, registration: Registration, 
   let isHeartbeatFailing = false
   const heartbeats = new EventEmitter().setMaxListeners(0)
   const isLost = (): boolean =>
-    isHeartbeatFailing && !isDeleted && findCondition(registration.conditions(), 'Ready')?.status === 'Unknown'
+    isHeartbeatFailing && !isDeleted && findCondition(registration.storedConditions(), 'Ready')?.status === 'Unknown'
   // Only these kinds: a volume or Secret that seemed deleted would lose its data on this machine.
   const isGone = (kind: Kind): boolean => isDeleted && (kind === Unit || kind === Pod)
   return {

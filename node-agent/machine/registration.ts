@@ -19,6 +19,7 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { readBootID } from '../../lib/os/boot.ts'
 import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import type { ConditionRegistry } from './conditions.ts'
 import { hasValidLease } from './heartbeat.ts'
 import type { RebootReporter } from './reboots.ts'
 import { listValidConditions, type MachineFacts, statusChange } from './status.ts'
@@ -96,6 +97,7 @@ interface RegistrationOptions {
   readonly leaseDurationMs: number
   /** Reads the machine's state, once a minute and after `wake`. */
   readonly readMachineFacts: () => Promise<MachineFacts>
+  readonly conditions?: ConditionRegistry
   readonly reboots?: RebootReporter
   /** Called whenever the Machine changes. */
   readonly onMachine?: (machine: Readonly<Machine>) => void
@@ -110,7 +112,7 @@ export interface Registration extends Runnable {
   /** Ends the wait for the first renewal, and requests a status update if Ready is waiting for the lease. */
   readonly onLeaseRenewed: () => void
   /** The Machine's conditions as last read or written. */
-  readonly conditions: () => readonly Condition[]
+  readonly storedConditions: () => readonly Condition[]
 }
 
 interface RegistrationState {
@@ -136,6 +138,7 @@ export function registration(options: RegistrationOptions): Registration {
   })
   const state: RegistrationState = { loop: createLoop(), renewed, known: undefined, isUrgent: false }
   const { wake } = state.loop
+  options.conditions?.subscribe(wake)
   const wakeNow = (): void => {
     state.isUrgent = true
     wake()
@@ -145,12 +148,12 @@ export function registration(options: RegistrationOptions): Registration {
     if (needsLease(state.known)) wake()
   }
   const bootID = readBootID()
-  const conditions = (): readonly Condition[] => listValidConditions(state.known?.status, bootID)
+  const storedConditions = (): readonly Condition[] => listValidConditions(state.known?.status, bootID)
   return {
     name: 'registration',
     wake,
     wakeNow,
-    conditions,
+    storedConditions,
     onLeaseRenewed,
     start: (signal) => run(options, state, signal),
   }
@@ -201,7 +204,7 @@ async function run(options: RegistrationOptions, state: RegistrationState, signa
 }
 
 async function register(
-  { client, machineName, readMachineFacts, reboots, log }: RegistrationOptions,
+  { client, machineName, readMachineFacts, conditions, reboots, log }: RegistrationOptions,
   known: Readonly<Machine> | undefined,
   checkLease: () => Promise<boolean>,
   signal: AbortSignal,
@@ -212,7 +215,7 @@ async function register(
     needsLease(known) && checkLease(),
   ])
   const isAwaitingLease = needsLease(machine) && !isLeaseValid
-  const status = statusChange(machine, { ...facts, isAwaitingLease }, new Date())
+  const status = statusChange(machine, { ...facts, isAwaitingLease, reports: conditions?.collect(machine) }, new Date())
   if (status === undefined) return machine
   log.info({ machine: machineName, fields: Object.keys(status) }, 'machine status changed')
   const hasRebooted = status.bootID !== undefined && machine.status?.bootID !== undefined

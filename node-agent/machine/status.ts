@@ -10,48 +10,48 @@ import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { AUTHORITIES_ANNOTATION } from '../../lib/domain/access/ca-rotation.ts'
 import { INGRESS_READY } from '../../lib/domain/ingress/class.ts'
-import { INGRESS_EXCLUDED, isExcluded } from '../../lib/domain/ingress/machines.ts'
+import { INGRESS_EXCLUDED } from '../../lib/domain/ingress/machines.ts'
 import { NETWORK_READY, PEERS_REACHABLE } from '../../lib/domain/machines/network-isolation.ts'
 import { RECONCILE_FAILING } from '../../lib/domain/machines/reconcile-failing.ts'
-import { SERVER_DOWN, type ServerOutage } from '../../lib/domain/machines/server-down.ts'
-import { MACHINE_WARNINGS, type MachineWarning } from '../../lib/domain/machines/warnings.ts'
-import type { DnsState } from '../dns/name-servers.ts'
+import { SERVER_DOWN } from '../../lib/domain/machines/server-down.ts'
+import { EARLY_ERASURE } from '../../lib/domain/machines/warnings.ts'
 import type { NetworkState } from '../network/probe/verdict.ts'
 import type { EngineState } from '../pods/engine.ts'
 import { MAX_PODS } from '../pods/pod-limit.ts'
-import type { ManifestState } from '../static/index.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { type UpdateState, updateStatus } from '../update/status.ts'
 import type { Facts } from './facts.ts'
 
 /** Present only if the machine has pods or cannot run any. */
 const DOCKER_READY = 'DockerReady'
-/** Present only if a DNS server loops back to the machine. */
-const NAMES_READY = 'NamesReady'
-/** Present only if the machine has static manifests. */
-const MANIFESTS_READ = 'ManifestsRead'
-const OPTIONAL_CONDITIONS: readonly string[] = [
+/** The conditions that follow from the facts. All others belong to the subsystems; see conditions.ts. */
+export const CORE_CONDITIONS: readonly string[] = ['Ready', 'SystemdReady', DOCKER_READY]
+/**
+ * Sorts a cause before its effects, because diagnosis reports a machine's first failure. A type that is not listed keeps
+ * its place, ahead of these.
+ */
+const CONDITION_ORDER: readonly string[] = [
   NETWORK_READY,
   PEERS_REACHABLE,
-  NAMES_READY,
-  SERVER_DOWN,
-  MANIFESTS_READ,
+  'NamesReady',
   RECONCILE_FAILING,
+  SERVER_DOWN,
+  INGRESS_READY,
   INGRESS_EXCLUDED,
-  ...MACHINE_WARNINGS,
+  'ManifestsRead',
+  DOCKER_READY,
   ...DISK_CONDITIONS,
+  'DiskSpaceLow',
+  'HostCrashed',
+  EARLY_ERASURE,
+  'CertificateExpiring',
+  'KeyringExpiring',
 ]
-const AWAITING_PEERS: NewCondition = {
-  type: PEERS_REACHABLE,
-  status: 'Unknown',
-  reason: 'Probing',
-  message: 'no other machine has answered the network probe yet',
-}
-const EXCLUDED_FROM_INGRESS: NewCondition = {
-  type: INGRESS_EXCLUDED,
-  status: 'True',
-  reason: 'Excluded',
-  message: 'the machine runs no ingress proxy',
+
+/** Replaces all stored conditions that have one of `types`. */
+export interface ConditionReport {
+  readonly types: readonly string[]
+  readonly conditions: readonly NewCondition[]
 }
 
 type Status = NonNullable<Machine['status']>
@@ -68,16 +68,7 @@ export interface MachineFacts {
   readonly isAwaitingLease?: boolean
   /** Undefined if the fleet has no network. */
   readonly network?: NetworkState | undefined
-  readonly failingLoops?: NewCondition | undefined
-  readonly dns?: DnsState | undefined
-  readonly serverOutage?: ServerOutage | undefined
-  /** The ingress proxy: null if the fleet has no Ingress to serve, undefined until that is known. */
-  readonly ingress?: Pick<NewCondition, 'status' | 'reason' | 'message'> | null | undefined
-  /** MemoryPressure and DiskPressure; healthy when False. */
-  readonly pressure?: readonly NewCondition[]
-  readonly diskFailures?: readonly NewCondition[] | undefined
-  readonly warnings?: readonly MachineWarning[]
-  readonly manifests?: ManifestState | undefined
+  readonly reports?: readonly ConditionReport[] | undefined
   /** Undefined until it is known. */
   readonly update?: UpdateState | undefined
   /** Undefined if no cloud-config was applied. */
@@ -200,87 +191,40 @@ function allocatable(
 }
 
 function conditionsOf(
-  before: readonly Condition[] | undefined,
-  {
-    driver,
-    driverError: problem,
-    network,
-    dns,
-    failingLoops,
-    serverOutage,
-    docker,
-    manifests,
-    ingress,
-    isAwaitingLease,
-    pressure = [],
-    diskFailures = [],
-    warnings = [],
-  }: MachineFacts,
-  metadata: Machine['metadata'],
+  before: readonly Condition[],
+  seen: MachineFacts,
+  { generation }: Machine['metadata'],
   now: Date,
 ): Condition[] {
-  const { generation } = metadata
+  const reports = [...listCoreReports(before, seen), ...(seen.reports ?? [])]
+  const replacedTypes = reports.flatMap(({ types }) => types)
+  const current = reports.flatMap(({ conditions }) => conditions)
+  const currentTypes = current.map(({ type }) => type)
   const about = generation === undefined ? {} : { observedGeneration: generation }
-  const systemd = { type: 'SystemdReady', ...systemdReady(driver, problem) }
-  const ready =
-    problem === undefined
-      ? { status: 'True' as const, reason: 'AgentReady', message: 'the agent is running and can run units' }
-      : { status: 'False' as const, reason: 'DriverUnavailable', message: `cannot run units: ${problem}` }
-  const reported = [systemd, ...pressure].reduce(
-    (all, one) => setCondition(all, { ...one, ...about }, now),
-    isAwaitingLease ? [...(before ?? [])] : setCondition(before, { type: 'Ready', ...about, ...ready }, now),
-  )
+  let conditions = before.filter(({ type }) => !replacedTypes.includes(type) || currentTypes.includes(type))
+  for (const condition of current) conditions = setCondition(conditions, { ...condition, ...about }, now)
+  const rankOf = ({ type }: Condition): number => (replacedTypes.includes(type) ? CONDITION_ORDER.indexOf(type) : -1)
+  return conditions.toSorted((one, other) => rankOf(one) - rankOf(other))
+}
+
+function listCoreReports(before: readonly Condition[], seen: MachineFacts): ConditionReport[] {
+  const { driver, driverError, docker, isAwaitingLease } = seen
+  const reports: ConditionReport[] = []
+  const report = (type: string, verdict: Omit<NewCondition, 'type'> | undefined): void =>
+    void reports.push({ types: [type], conditions: verdict ? [{ type, ...verdict }] : [] })
+  if (!isAwaitingLease) report('Ready', agentReady(driverError))
+  report('SystemdReady', systemdReady(driver, driverError))
+  if (docker === undefined) return reports
+  if (!isUnused(docker)) report(DOCKER_READY, dockerReady(docker))
   // A failure outlasts a restart of the agent, until Docker has been contacted.
-  const keepsDocker =
-    docker === undefined || (isUnused(docker) && findDockerFailure({ status: { conditions: before } }))
-  const replaced = [...OPTIONAL_CONDITIONS, !keepsDocker && DOCKER_READY, ingress !== undefined && INGRESS_READY]
-  const others = reported.filter(({ type }) => !replaced.includes(type))
-  const sometimes = [
-    ...(network === undefined ? [] : [{ type: NETWORK_READY, ...about, ...networkReady(network) }]),
-    ...(network?.isAwaitingPeers ? [{ ...AWAITING_PEERS, ...about }] : []),
-    ...(dns === undefined ? [] : [{ type: NAMES_READY, ...about, ...namesReady(dns) }]),
-    ...(failingLoops ? [{ ...failingLoops, ...about }] : []),
-    ...(serverOutage ? [{ type: SERVER_DOWN, ...about, ...serverOutage, status: 'True' as const }] : []),
-    ...(ingress ? [{ type: INGRESS_READY, ...about, ...ingress }] : []),
-    ...(ingress === null && isExcluded({ metadata }) ? [{ ...EXCLUDED_FROM_INGRESS, ...about }] : []),
-    ...(manifests?.files ? [{ type: MANIFESTS_READ, ...about, ...manifestsRead(manifests) }] : []),
-    ...(docker === undefined || isUnused(docker) ? [] : [{ type: DOCKER_READY, ...about, ...dockerReady(docker) }]),
-    ...diskFailures.map((failure) => ({ ...failure, ...about })),
-    ...warnings.map((warning) => ({ ...warning, ...about, status: 'True' as const })),
-  ]
-  return [
-    ...others,
-    ...sometimes.flatMap((one) =>
-      setCondition(
-        reported.filter(({ type }) => type === one.type),
-        one,
-        now,
-      ),
-    ),
-  ]
+  else if (!findDockerFailure({ status: { conditions: before } })) report(DOCKER_READY, undefined)
+  return reports
 }
 
-function networkReady({ isReady, reason, message }: NonNullable<MachineFacts['network']>) {
-  return isReady
-    ? { status: 'True' as const, reason: reason ?? 'InNetwork', message }
-    : { status: 'False' as const, reason: reason ?? 'NotInNetwork', message }
-}
-
-function namesReady({ isReady, message }: DnsState) {
-  return isReady
-    ? { status: 'True' as const, reason: 'PassedOver', message }
-    : { status: 'False' as const, reason: 'LeadsBack', message }
-}
-
-const MAX_LISTED_ERRORS = 3
-const MAX_MESSAGE = 2_000
-
-function manifestsRead({ files, errors }: ManifestState) {
-  const message = `${files} ${files === 1 ? 'file' : 'files'} read`
-  if (errors.length === 0) return { status: 'True' as const, reason: 'Read', message }
-  const more = errors.length > MAX_LISTED_ERRORS ? ` and ${errors.length - MAX_LISTED_ERRORS} more` : ''
-  const reported = errors.slice(0, MAX_LISTED_ERRORS).join('; ').slice(0, MAX_MESSAGE)
-  return { status: 'False' as const, reason: 'BrokenFile', message: `${reported}${more}` }
+function agentReady(problem: string | undefined): Omit<NewCondition, 'type'> {
+  if (problem === undefined)
+    return { status: 'True', reason: 'AgentReady', message: 'the agent is running and can run units' }
+  return { status: 'False', reason: 'DriverUnavailable', message: `cannot run units: ${problem}` }
 }
 
 /** Docker is installed and no pod has needed it. */

@@ -3,7 +3,6 @@
  * is cached on disk, so its objects keep running, even across restarts, if the file becomes invalid.
  */
 import { createHash } from 'node:crypto'
-import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
@@ -13,6 +12,7 @@ import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { createHangGuard } from '../hang-guard.ts'
+import type { ConditionRegistry, OwnedCondition } from '../machine/conditions.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
 import { type ManifestFile, readManifestDirectory, WRITE_SETTLE_MS, watchManifestDirectory } from './directory.ts'
 import { type Manifest, readManifest } from './manifest.ts'
@@ -29,7 +29,7 @@ export interface StaticObjects extends Runnable {
   readonly units: StaticObjectSource<Unit>
 }
 
-export interface ManifestState {
+interface ManifestState {
   readonly files: number
   /** `web.yaml: reason`, for each unusable file. */
   readonly errors: readonly string[]
@@ -40,7 +40,7 @@ interface Options {
   readonly directory: string
   readonly machineName: string
   readonly dataDir: string
-  readonly onState: (state: ManifestState) => void
+  readonly conditions: ConditionRegistry
   readonly log: Logger
 }
 
@@ -54,6 +54,10 @@ interface LoadedManifest {
   readonly manifest: Manifest
 }
 
+/** Present only if the machine has static manifests. */
+const MANIFESTS_READ = 'ManifestsRead'
+const MAX_LISTED_ERRORS = 3
+const MAX_MESSAGE = 2_000
 const MAX_OBJECTS = 500
 /** No event signals that a file has become readable again. */
 const RETRY_MS = 60_000
@@ -63,7 +67,8 @@ const EMPTY_MANIFEST: Manifest = { pods: [], units: [] }
 
 /** Resolves after the first read, so that no static object is stopped because its file has not been read yet. */
 export async function openStaticObjects(options: Options): Promise<StaticObjects> {
-  const { directory, log, onState } = options
+  const { directory, log, conditions } = options
+  const owner = conditions.own([MANIFESTS_READ])
   const loop = createLoop()
   const listeners = new Set<() => void>()
   const files = await openFiles(options)
@@ -74,7 +79,7 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
     for (const problem of now.errors)
       if (!state.errors.includes(problem))
         log.warn({ folder: directory, trouble: problem }, 'ignoring invalid manifest')
-    if (!isDeepStrictEqual(now, state)) onState(now)
+    owner.set([describeManifests(now)])
     state = now
     if (!isSame(all, manifest)) {
       all = manifest
@@ -100,6 +105,15 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
     pods: { list: () => all.pods, subscribe },
     units: { list: () => all.units, subscribe },
   }
+}
+
+function describeManifests({ files, errors }: ManifestState): OwnedCondition | undefined {
+  if (files === 0) return undefined
+  const type = MANIFESTS_READ
+  if (errors.length === 0) return { type, reason: 'Read', message: `${files} ${files === 1 ? 'file' : 'files'} read` }
+  const more = errors.length > MAX_LISTED_ERRORS ? ` and ${errors.length - MAX_LISTED_ERRORS} more` : ''
+  const listed = errors.slice(0, MAX_LISTED_ERRORS).join('; ').slice(0, MAX_MESSAGE)
+  return { type, status: 'False', reason: 'BrokenFile', message: `${listed}${more}` }
 }
 
 /** Unchanged files keep the identity of their objects. */

@@ -9,10 +9,12 @@ import type { ApiClient } from '../../lib/client/client.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import type { UsageExport } from '../../lib/domain/agent-api/stats-usage.ts'
 import type { Copy } from '../../lib/domain/data-copies/copies.ts'
+import { INGRESS_READY } from '../../lib/domain/ingress/class.ts'
 import type { UsagePoint, UsageSubject } from '../../lib/domain/usage/points.ts'
 import { UsageStore } from '../../lib/domain/usage/store.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
+import type { ConditionRegistry } from '../machine/conditions.ts'
 import type { SubsystemState } from '../machine/subsystem-state.ts'
 import { createNamespaceUids, type NamespaceUids } from '../namespace-uids.ts'
 import type { PodIdentities } from '../pods/identities.ts'
@@ -29,7 +31,8 @@ interface RecorderOptions {
   readonly machineName: string
   readonly dataDir: string
   readonly identities: Pick<PodIdentities, 'get'>
-  readonly subsystems: Pick<SubsystemState, 'listUnits' | 'ingress'>
+  readonly subsystems: Pick<SubsystemState, 'listUnits'>
+  readonly conditions: Pick<ConditionRegistry, 'find'>
   readonly listCopies: () => readonly Copy[]
   readonly log: Logger
 }
@@ -103,12 +106,12 @@ export class UsageRecorder implements Runnable {
   }
 
   async #flush(): Promise<void> {
-    const { machineName, subsystems } = this.#options
+    const { machineName, conditions } = this.#options
     const finished = this.#minutes.takeFinished()
     if (finished.length > 0) await saveLastMinute(this.recent, this.#directory).catch(this.#onError)
     for (const { timeMs, points } of finished) {
       await this.#store.record(machineName, timeMs, [...points, ...this.#listSizes()])
-      if (subsystems.ingress?.status === 'True') this.requests.markServed(timeMs)
+      if (conditions.find(INGRESS_READY)?.status === 'True') this.requests.markServed(timeMs)
     }
     const counted = this.requests.take((ingress) => this.#subjectOfIngress(ingress))
     for (const { timeMs, points } of counted) await this.#store.record(machineName, timeMs, points)

@@ -5,6 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import {
+  DISK_CONDITIONS,
   DISK_FAILURE,
   type DiskFailureReason,
   DOCKER_DISK,
@@ -14,12 +15,12 @@ import type { NewCondition } from '../../../lib/controller/conditions.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { listMounts, type Mount } from '../../../lib/os/mount-points.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import type { ConditionOwner, ConditionRegistry } from '../conditions.ts'
 import { createDiskProbe, type DiskProbe, type DiskTarget } from './probe.ts'
 import { type DiskUsers, ensureSampleFile, listRequiredTargets, listVolumeTargets } from './targets.ts'
 
 interface MonitorOptions extends DiskUsers {
-  /** Called when the conditions change. */
-  readonly onConditions: (conditions: readonly NewCondition[]) => void
+  readonly conditions: Pick<ConditionRegistry, 'own'>
   readonly intervalMs?: number
   readonly log: Logger
 }
@@ -53,11 +54,12 @@ const ALL_BLOCKED: NewCondition = {
 }
 
 export function diskMonitor(options: MonitorOptions): Runnable {
-  return { name: 'disks', start: (signal) => run(options, signal) }
+  const owner = options.conditions.own(DISK_CONDITIONS)
+  return { name: 'disks', start: (signal) => run(options, owner, signal) }
 }
 
-async function run(options: MonitorOptions, signal: AbortSignal): Promise<void> {
-  const { dataDir, onConditions, intervalMs = INTERVAL_MS, log } = options
+async function run(options: MonitorOptions, owner: ConditionOwner, signal: AbortSignal): Promise<void> {
+  const { dataDir, intervalMs = INTERVAL_MS, log } = options
   const checks = new Map<string, Check>()
   const discovery: Operation = {}
   let reported: readonly NewCondition[] = []
@@ -67,7 +69,7 @@ async function run(options: MonitorOptions, signal: AbortSignal): Promise<void> 
     const conditions = buildConditions([...checks.values()], discovery)
     if (signal.aborted || isDeepStrictEqual(conditions, reported)) return
     reported = conditions
-    onConditions(conditions)
+    owner.set(conditions)
     for (const { message } of conditions) log.error(message)
     if (conditions.length === 0) log.info('the disks have recovered')
   }

@@ -10,6 +10,7 @@ import { PRESSURES, type Pressure } from '../../../lib/domain/machines/pressure.
 import type { MachineWarning } from '../../../lib/domain/machines/warnings.ts'
 import { type Clock, sleep, systemClock } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
+import type { ConditionRegistry } from '../../machine/conditions.ts'
 import { readMemory } from '../../pressure/readings.ts'
 import { openCgroups } from '../../stats/cgroups.ts'
 import type { DockerDirectories } from '../docker-directories.ts'
@@ -26,6 +27,7 @@ interface MonitorOptions {
   readonly evictionHard?: string | undefined
   /** The disks of these copies are watched too. */
   readonly listCopies?: () => readonly Copy[]
+  readonly conditions?: ConditionRegistry
   readonly clock?: Clock
 }
 
@@ -94,7 +96,11 @@ export async function openPressureMonitor(options: MonitorOptions): Promise<Pres
     diskWarning = findLowDisk(disks, thresholds, wasLow) ?? findFillingDisk(levels, trend, wasFilling)
     if (!isDeepStrictEqual(before, diskWarning)) for (const listener of listeners) listener()
   }
+  const owner = options.conditions?.own([...PRESSURES, 'DiskSpaceLow'])
+  const publish = (): void => owner?.set([...conditions(), diskWarning])
   await Promise.all([measure(), checkDisks()])
+  publish()
+  listeners.add(publish)
   return {
     name: 'pressure',
     start: async (signal) => {

@@ -4,6 +4,7 @@ import * as assert from 'uvu/assert'
 import type { Copy } from '../../../lib/domain/data-copies/copies.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { listMounts } from '../../../lib/os/mount-points.ts'
+import { createConditionRegistry } from '../../../node-agent/machine/conditions.ts'
 import { diskMonitor } from '../../../node-agent/machine/disks/monitor.ts'
 import { createDiskProbe, type DiskTarget, findMount } from '../../../node-agent/machine/disks/probe.ts'
 import { failingDisk, smallTmpfs } from '../../support/disks/small-disk.ts'
@@ -16,21 +17,25 @@ const test = suiteOf('the disk check', { needs: ['root', 'loop devices'] })
 
 async function startMonitor(dataDir: string, volumePaths: readonly string[] = []) {
   const stopping = new AbortController()
-  let reported = ''
+  const conditions = createConditionRegistry()
+  const describeReported = (): string =>
+    conditions
+      .collect({ metadata: { name: 'm1' } })
+      .flatMap((report) => report.conditions.map(({ type, reason }) => `${type} ${reason}`))
+      .join()
   const running = diskMonitor({
     dataDir,
     hasSystemUnits: false,
     dockerDirectories: () => ({ data: join(dataDir, 'absent'), images: join(dataDir, 'absent') }),
     listCopies: () => [{ status: { role: 'Current', report: { paths: volumePaths } } } as unknown as Copy],
-    onConditions: (conditions) => {
-      reported = conditions.map(({ type, reason }) => `${type} ${reason}`).join()
-    },
+    conditions,
     intervalMs: 100,
     log,
   }).start(stopping.signal)
   await until(() => existsSync(join(dataDir, 'agent', 'disk-check')), { what: 'the sample file' })
   return {
-    waitFor: (expected: string) => until(() => reported === expected, { what: `the conditions "${expected}"` }),
+    waitFor: (expected: string) =>
+      until(() => describeReported() === expected, { what: `the conditions "${expected}"` }),
     [Symbol.asyncDispose]: () => {
       stopping.abort()
       return running

@@ -13,6 +13,7 @@ import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import type { Clock } from '../../../lib/time/clock.ts'
 import { DeadlineError } from '../../../lib/time/deadline.ts'
 import { createCacheWriter } from '../../../node-agent/cache-writer.ts'
+import type { ConditionOwner } from '../../../node-agent/machine/conditions.ts'
 import { runMonitored } from '../../../node-agent/machine/loop-health.ts'
 import { createGate } from '../../../node-agent/state-copies/gate.ts'
 import type { Inventory } from '../../../node-agent/state-copies/inventory.ts'
@@ -29,8 +30,9 @@ const hang = (): Promise<never> => new Promise(() => {})
 async function monitor(create: (clock: Clock) => Runnable, conditions: Pick<NewCondition, 'type' | 'status'>[] = []) {
   const clock = createFakeClock()
   const messages: (string | undefined)[] = []
-  const onCondition = (condition?: NewCondition): void => void messages.push(condition?.message?.split(';')[0])
-  const options = { clock, conditions: () => conditions, onCondition }
+  const set = ([condition]: readonly (NewCondition | undefined)[]): void =>
+    void messages.push(condition?.message?.split(';')[0])
+  const options = { clock, conditions: { own: () => ({ set }) as ConditionOwner }, storedConditions: () => conditions }
   void runMonitored(group('agent', [create(clock)]), options, new AbortController().signal)
   await clock.advance(0)
   await clock.advance(200_000)

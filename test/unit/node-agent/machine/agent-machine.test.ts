@@ -1,6 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Machine } from '../../../../crds/machine/machine.ts'
+import { ownDnsCondition } from '../../../../node-agent/dns/index.ts'
+import { createConditionRegistry } from '../../../../node-agent/machine/conditions.ts'
 import { type Facts, parseOsRelease, readEpoch, readFacts, resources } from '../../../../node-agent/machine/facts.ts'
 import { type MachineFacts, statusChange } from '../../../../node-agent/machine/status.ts'
 import type { EngineState } from '../../../../node-agent/pods/engine.ts'
@@ -103,8 +105,12 @@ test("a reboot clears the previous boot's failure of Docker", () => {
 })
 
 test('the DNS condition appears when a server loops back to the machine', () => {
-  const reported = (dns: { isReady: boolean; message: string } | undefined, before = {}) =>
-    statusChange({ ...bare, status: before }, { ...machineFacts, dns }, NOW) ?? {}
+  const conditions = createConditionRegistry()
+  const setState = ownDnsCondition(conditions)
+  const reported = (dns: { isReady: boolean; message: string } | undefined, before = {}) => {
+    setState(dns)
+    return statusChange({ ...bare, status: before }, { ...machineFacts, reports: conditions.collect(bare) }, NOW) ?? {}
+  }
   const names = (status: Machine['status']) => conditionsOf(status).filter((one) => one.startsWith('Names'))
   const broken = reported({ isReady: false, message: 'x' })
   assert.equal(names(broken), ['NamesReady=False LeadsBack'])

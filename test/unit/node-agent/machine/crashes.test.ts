@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { readBootID } from '../../../../lib/os/boot.ts'
+import { createConditionRegistry } from '../../../../node-agent/machine/conditions.ts'
 import { crashDetector, describeCrashes } from '../../../../node-agent/machine/crashes.ts'
 import { log } from '../../../support/log.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
@@ -17,7 +18,9 @@ async function runOn(text: string): Promise<{ bootID?: string; crashesMs: number
   mkdirSync(join(dataDir, 'agent'))
   writeFileSync(path, text)
   const stop = new AbortController()
-  await crashDetector({ dataDir, log, onState: () => stop.abort() }).start(stop.signal)
+  const conditions = createConditionRegistry()
+  conditions.subscribe(() => stop.abort())
+  await crashDetector({ dataDir, log, conditions }).start(stop.signal)
   return JSON.parse(readFileSync(path, 'utf8'))
 }
 
