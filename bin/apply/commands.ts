@@ -1,7 +1,9 @@
 /** `flotilla apply` and `flotilla delete`, which take manifests or a Compose project. */
+
 import { type Command, Option } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../cli/client/session.ts'
 import type { Io } from '../cli/terminal/io.ts'
+import { appendFlagValue } from '../cli/terminal/options.ts'
 
 export function addApply(program: Command, io: Io): void {
   const command = withKubeconfig(
@@ -86,8 +88,4 @@ function addComposeOptions(command: Command): Command {
   return command
     .option('--profile <name>', 'Compose: enable a profile (repeatable)', appendFlagValue)
     .option('--env-file <file>', 'Compose: read variables from this file instead of .env (repeatable)', appendFlagValue)
-}
-
-function appendFlagValue(value: string, earlier: readonly string[] = []): string[] {
-  return [...earlier, value]
 }

@@ -1,7 +1,7 @@
 /** The hidden `__complete` command. A shell blocks on it, so it prints nothing if the server is slow. */
+
 import type { Command, Option } from 'commander'
 import {
-  collectionPath,
   DAEMON_SETS,
   DEPLOYMENTS,
   discover,
@@ -20,6 +20,7 @@ import {
 } from '../../lib/client/resources.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { type Api, openApi } from '../cli/client/api.ts'
+import { listObjects } from '../cli/client/objects.ts'
 import type { Io } from '../cli/terminal/io.ts'
 import { describeProgram } from './scripts.ts'
 import { findArgument, readChoice, readLine, type TypedLine, valuesOf } from './typed-line.ts'
@@ -198,8 +199,7 @@ async function namesOf(
   type: ResourceType,
   namespace = api.namespace,
 ): Promise<string[]> {
-  const path = collectionPath(type, namespace)
-  const { value } = await api.request('GET', path, { query: { limit: String(MAX_NAMES) }, accept: ACCEPT, signal })
-  const { items = [] } = value as { items?: readonly { readonly metadata: { readonly name: string } }[] }
+  const query = { limit: String(MAX_NAMES) }
+  const { items } = await listObjects(api, type, { namespace, query, accept: ACCEPT, signal })
   return items.map(({ metadata }) => metadata.name)
 }

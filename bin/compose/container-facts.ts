@@ -1,11 +1,12 @@
 /** Derives what a project's containers can be given, and what they have now, from the machines and the namespace. Pure. */
+
 import { posix } from 'node:path'
+import type { ApiObject } from '../../crds/kind/kind.ts'
 import { type FileAccess, readFileOwners } from '../../crds/kubernetes/docker-mounts.ts'
-import type { Pod } from '../../crds/kubernetes/index.ts'
 import { DOCKER_CONTAINERS } from '../../crds/machine/agent-features.ts'
 import type { MachineInfo } from '../../lib/domain/server-api/fleet-info.ts'
 import { ENFORCE_LABEL } from '../../lib/domain/workloads/pod-security.ts'
-import { isServiceWorkload, type ProjectState, podTemplate } from './deploy/state.ts'
+import { isServiceWorkload, type ProjectState, podAnnotations, podSpec } from './deploy/state.ts'
 import { DEFAULT_DIRECTORY } from './mapping/file-access.ts'
 import type { ContainerFacts } from './mapping/input.ts'
 
@@ -17,12 +18,12 @@ export function describeContainers(machines: readonly MachineInfo[] | undefined,
     hasDockerContainers: withDocker?.every(({ agentFeatures }) => agentFeatures?.includes(DOCKER_CONTAINERS)) ?? false,
     allowedSysctls: new Map(withDocker?.map(({ name, allowedUnsafeSysctls = [] }) => [name, allowedUnsafeSysctls])),
     securityLevel: state.namespaceObject?.metadata.labels?.[ENFORCE_LABEL] ?? 'privileged',
-    deployedFiles: new Map(workloads.map(({ name, object }) => [name, listFiles(podTemplate(object) as Pod)])),
+    deployedFiles: new Map(workloads.map(({ name, object }) => [name, listFiles(object)])),
   }
 }
 
-function listFiles(template: Pod): Map<string, FileAccess> {
-  const { containers, volumes = [] } = template.spec
+function listFiles(workload: ApiObject): Map<string, FileAccess> {
+  const { containers, volumes = [] } = podSpec(workload)
   const files = new Map<string, FileAccess>()
   for (const { name, mountPath, subPath = '' } of containers[0]?.volumeMounts ?? []) {
     const items = volumes.find((volume) => volume.name === name)?.secret?.items ?? []
@@ -33,5 +34,6 @@ function listFiles(template: Pod): Map<string, FileAccess> {
         files.set(posix.dirname(child), DEFAULT_DIRECTORY)
     }
   }
-  return new Map([...files, ...readFileOwners(template)])
+  const owners = readFileOwners({ metadata: { annotations: podAnnotations(workload) } })
+  return new Map([...files, ...owners])
 }

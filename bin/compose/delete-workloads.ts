@@ -1,16 +1,18 @@
 /** Deletes the workloads of services, and waits for their containers unless a lost machine makes that futile. */
+
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { PODS } from '../../lib/client/resources.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
-import { listObjects } from '../cli/client/objects.ts'
+import { follow } from '../cli/client/follow.ts'
+import { listObjects, type ObjectList } from '../cli/client/objects.ts'
 import type { Session } from '../cli/client/session.ts'
 import type { Listed } from '../cli/objects/atomic/references.ts'
 import { type DeleteOptions, deleteTargets, shouldWait } from '../cli/objects/delete.ts'
 import { ProjectError } from './error.ts'
 import { describeUnstoppable } from './lost-machines.ts'
 
-const POLL_MS = 1_000
+/** A machine is found lost only after many seconds, so more frequent checks gain nothing. */
+const CHECK_INTERVAL_MS = 1_000
 
 /** A machine that has just failed is found lost only when its lease expires, which may be during the wait. */
 export async function deleteWorkloads(
@@ -33,18 +35,24 @@ export async function deleteWorkloads(
 }
 
 async function rejectWhenUnstoppable(
-  { api, signal }: Session,
+  session: Session,
   namespace: string,
   workloads: readonly Listed[],
 ): Promise<never> {
+  const { api, signal } = session
   const objects = workloads.map(({ object }) => object)
   const formatted = 'the deletion is incomplete; the remaining services and all volumes were kept'
-  for (;;) {
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
+  return await follow<Pick<ObjectList<Pod>, 'items'>, never>(session, {
+    subject: 'the pods',
+    // Lets the deletion send its requests before the first check.
+    initial: { items: [] },
     // The deletion reports an unreachable server itself.
-    const { items } = await listObjects(api, PODS, { namespace, signal }).catch(() => ({ items: [] }))
-    const problems = describeUnstoppable(objects, items as Pod[])
-    if (problems.length > 0) throw new ProjectError([...problems, { formatted }])
-  }
+    read: () => listObjects(api, PODS, { namespace, signal }).catch(() => ({ items: [] })),
+    check: ({ items }) => {
+      const problems = describeUnstoppable(objects, items)
+      if (problems.length > 0) throw new ProjectError([...problems, { formatted }])
+      return undefined
+    },
+    minIntervalMs: CHECK_INTERVAL_MS,
+  })
 }

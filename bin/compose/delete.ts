@@ -32,7 +32,7 @@ import { isHistory, readHistory } from './revisions/store.ts'
 import type { ComposeProject, ProjectOutline } from './schema.ts'
 import { listServicePods } from './service-state.ts'
 import { translateProject } from './translate.ts'
-import { deleteObject, withStopTimeout } from './writes.ts'
+import { deleteByUid, withStopTimeout } from './writes.ts'
 
 interface DownOptions {
   readonly stopSeconds?: number | undefined
@@ -102,7 +102,7 @@ async function takeDown(
   const rest = deleted.filter((each) => !isServiceWorkload(each) && !isHistory(each))
   await deleteTargets(session, rest, deleteOptions)
   // The output lists only the objects that an apply has listed.
-  for (const { type, object } of deleted.filter(isHistory)) await deleteObject(session, type, object, {})
+  for (const { type, object } of deleted.filter(isHistory)) await deleteByUid(session, type, object, {})
   for (const note of describeRemaining(deletion, request)) report.note(note)
   warnOfUnmountedData(session, deleted, unmountedData)
   if (shouldWait(options)) await reportKeptData(session, state.namespace, deleted)
@@ -127,7 +127,7 @@ async function buildRequest(
 /** Until the machine returns, a half-deleted service could be neither removed nor applied again. */
 function requireStoppable(state: ProjectState, deleted: readonly Listed[]): void {
   const workloads = deleted.filter(isServiceWorkload).map(({ object }) => object)
-  const problems = describeUnstoppable(workloads, objectsOf<Pod>(state, PODS))
+  const problems = describeUnstoppable(workloads, objectsOf(state, PODS))
   const formatted = 'nothing was deleted; "flotilla compose stop SERVICE" stops the containers on the other machines'
   if (problems.length > 0) throw new ProjectError([...problems, { formatted }])
 }
@@ -161,7 +161,7 @@ async function releaseNamespace(
 }
 
 function listPodsOf(workloads: readonly Listed[], state: ProjectState): Readonly<Pod>[] {
-  return workloads.flatMap(({ object }) => listServicePods(object, objectsOf<Pod>(state, PODS)))
+  return workloads.flatMap(({ object }) => listServicePods(object, objectsOf(state, PODS)))
 }
 
 async function applyStopTimeout(
@@ -172,13 +172,13 @@ async function applyStopTimeout(
 ): Promise<void> {
   if (stopSeconds === undefined) return
   const pods = listPodsOf(workloads, state)
-  const deleteAll = () => Promise.all(workloads.map(({ type, object }) => deleteObject(session, type, object)))
+  const deleteAll = () => Promise.all(workloads.map(({ type, object }) => deleteByUid(session, type, object)))
   await withStopTimeout(session, pods, stopSeconds, deleteAll)
 }
 
 /** The pods have the `stop_grace_period` that was deployed, which may not be the file's. */
 function defaultTimeout(state: ProjectState, stopSeconds = 0): string {
-  const gracePeriods = objectsOf<Pod>(state, PODS).map(({ spec }) => Number(spec.terminationGracePeriodSeconds ?? 0))
+  const gracePeriods = objectsOf(state, PODS).map(({ spec }) => Number(spec.terminationGracePeriodSeconds ?? 0))
   return `${DEFAULT_DELETE_SECONDS + Math.max(stopSeconds, ...gracePeriods)}s`
 }
 
@@ -247,6 +247,6 @@ async function deleteNamespaceIfEmpty(session: Session, state: ProjectState, opt
 /** Such a pod can outlive its workload. It would keep the namespace terminating, which blocks the next apply. */
 async function describeLostPod({ api, signal }: Session, namespace: string): Promise<string | undefined> {
   const { items } = await listObjects(api, PODS, { namespace, signal })
-  const lost = (items as Pod[]).find(isOnLostMachine)
+  const lost = items.find(isOnLostMachine)
   return lost && `pod/${lost.metadata.name} is on ${lost.spec.nodeName}, which does not respond`
 }

@@ -1,18 +1,18 @@
 /** Reads the few facts about the fleet on which the mapping of a project depends. They are the same for every user. */
+
 import { hostname } from 'node:os'
-import type { Deployment, PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { RESTART_POLICIES, SECRET_ARGUMENTS } from '../../crds/machine/agent-features.ts'
-import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
-import { CLAIMS, DATA_COPIES, DEPLOYMENTS, JOBS, PODS, STATEFUL_SETS, VOLUMES } from '../../lib/client/resources.ts'
+import { CLAIMS, DATA_COPIES, PODS, VOLUMES } from '../../lib/client/resources.ts'
 import { SERVICE_LABEL, workloadName } from '../../lib/domain/compose/names.ts'
 import { hasFeature, readFleetInfo, readMachineInfo } from '../cli/client/fleet-info.ts'
+import { listObjects } from '../cli/client/objects.ts'
 import type { Session } from '../cli/client/session.ts'
-import { listAll, readRouting } from '../cli/ingress/objects.ts'
+import { readRouting } from '../cli/ingress/objects.ts'
 import { describeContainers } from './container-facts.ts'
 import { isPersistent } from './data/attachments.ts'
 import { readDeployedAttachments } from './data/record.ts'
-import { objectsOf, type ProjectState } from './deploy/state.ts'
+import { isServiceWorkload, objectsOf, type ProjectState, podSpec } from './deploy/state.ts'
 import { hasExtensionKey } from './mapping/extension.ts'
 import { EMPTY_FLEET, type FleetFacts, type FleetMachines } from './mapping/input.ts'
 import { isMachineSpecific, listBindSources } from './mapping/mounts.ts'
@@ -51,7 +51,7 @@ async function haveAllAgents(session: Reader, feature: string): Promise<boolean>
 }
 
 export function describeClaims(state: ProjectState): FleetFacts['claims'] {
-  const claims = objectsOf<PersistentVolumeClaim>(state, CLAIMS)
+  const claims = objectsOf(state, CLAIMS)
   return new Map(claims.map(({ metadata, spec }) => [metadata.name, { isBound: Boolean(spec.volumeName) }]))
 }
 
@@ -89,13 +89,13 @@ function listUsedPaths(state: ProjectState): Record<'service' | 'path' | 'machin
 
 function locateWorkloads(state: ProjectState): Map<string, string> {
   const byWorkload = new Map(listUsedPaths(state).map(({ service, machine }) => [workloadName(service), machine]))
-  for (const { metadata, spec } of objectsOf<Pod>(state, PODS)) {
+  for (const { metadata, spec } of objectsOf(state, PODS)) {
     const service = metadata.labels?.[SERVICE_LABEL]
     if (service !== undefined && spec.nodeName) byWorkload.set(workloadName(service), spec.nodeName)
   }
-  for (const { metadata, spec } of objectsOf<Deployment>(state, DEPLOYMENTS, STATEFUL_SETS, JOBS)) {
-    const machine = spec.template.spec?.nodeSelector?.[MACHINE_LABEL]
-    if (machine !== undefined) byWorkload.set(metadata.name, machine)
+  for (const { name, object } of [...state.own, ...state.others].filter(isServiceWorkload)) {
+    const machine = podSpec(object).nodeSelector?.[MACHINE_LABEL]
+    if (machine !== undefined) byWorkload.set(name, machine)
   }
   return byWorkload
 }
@@ -103,7 +103,7 @@ function locateWorkloads(state: ProjectState): Map<string, string> {
 export async function locateClaims(session: Reader, state: ProjectState): Promise<Map<string, string>> {
   const byVolume = await locateVolumes(session, state.namespace)
   const byClaim = new Map<string, string>()
-  for (const { metadata, spec } of objectsOf<PersistentVolumeClaim>(state, CLAIMS)) {
+  for (const { metadata, spec } of objectsOf(state, CLAIMS)) {
     const machine = spec.volumeName && byVolume.get(spec.volumeName)
     if (machine) byClaim.set(metadata.name, machine)
   }
@@ -112,10 +112,11 @@ export async function locateClaims(session: Reader, state: ProjectState): Promis
 
 /** Unlike PersistentVolumes, DataCopies are readable by the namespace's users. */
 async function locateVolumes(session: Reader, namespace: string): Promise<Map<string, string | undefined>> {
+  const { api, signal } = session
   if (await hasFeature(session, 'DataCopies')) {
-    const copies = await listAll<DataCopy>(session, DATA_COPIES, namespace)
+    const { items: copies } = await listObjects(api, DATA_COPIES, { namespace, signal })
     return new Map(copies.flatMap(({ spec }) => (spec.volumeName ? [[spec.volumeName, spec.machineName]] : [])))
   }
-  const volumes = await listAll<PersistentVolume>(session, VOLUMES)
+  const { items: volumes } = await listObjects(api, VOLUMES, { signal })
   return new Map(volumes.map((volume) => [volume.metadata.name, directoryMachine(volume)]))
 }

@@ -1,15 +1,16 @@
 /** Lets one command at a time change a project. The lock is a Lease in its namespace, which exists while it is held. */
+
 import { hostname } from 'node:os'
+import type { Lease } from '../../crds/index.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import { isPermissionDenied } from '../../lib/client/message-compat.ts'
-import { collectionPath, LEASES, NAMESPACES, objectPath } from '../../lib/client/resources.ts'
+import { LEASES, NAMESPACES } from '../../lib/client/resources.ts'
 import { namespaceName } from '../../lib/domain/compose/names.ts'
-import { specOf } from '../../lib/domain/history/content.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { Api } from '../cli/client/api.ts'
-import { readObjectIfExists } from '../cli/client/objects.ts'
-import { retryTransient } from '../cli/client/retry.ts'
+import { follow } from '../cli/client/follow.ts'
+import { createObject, type Draft, deleteObject, patchObject, readObjectIfExists } from '../cli/client/objects.ts'
 import type { Session } from '../cli/client/session.ts'
 import { printable } from '../cli/terminal/output.ts'
 import { ProjectError } from './error.ts'
@@ -22,7 +23,6 @@ const RENEW_INTERVAL_MS = 3_000
 const WRITE_WINDOW_MS = 7_000
 const REQUEST_TIMEOUT_MS = 10_000
 const NAMESPACE_DELETION_MS = 60_000
-const POLL_MS = 250
 
 /** Runs `work` under the lock. The session that it gets refuses to write once the lock is lost. */
 export async function withProjectLock<T>(
@@ -44,7 +44,6 @@ export class ProjectLock {
   readonly session: Session
   readonly #api: Api
   readonly #namespace: string
-  readonly #path: string
   readonly #report: Reporter
   readonly #lost = new AbortController()
   readonly #released = new AbortController()
@@ -56,7 +55,6 @@ export class ProjectLock {
     const { api } = session
     this.#api = api
     this.#namespace = namespaceName(projectName)
-    this.#path = objectPath(LEASES, LOCK_NAME, this.#namespace)
     this.#report = report
     const request: Api['request'] = async (method, path, call) => {
       if (method !== 'GET') await this.#confirmHeld()
@@ -73,38 +71,57 @@ export class ProjectLock {
   /** Deletes a Lease that stays unchanged for its duration. No timestamp is compared, so clocks need not agree. */
   async waitUntilFree(signal: AbortSignal, untilMs = Number.POSITIVE_INFINITY): Promise<void> {
     const namespace = this.#namespace
-    const read = () => readObjectIfExists(this.#api, LEASES, LOCK_NAME, { namespace, signal })
-    let seen: ApiObject | undefined
+    const readLease = () => readObjectIfExists(this.#api, LEASES, LOCK_NAME, { namespace, signal })
+    const initial = await readLease().catch(ignoreApiError(403))
+    if (initial === undefined) return
+    let seenVersion: string | undefined
     let unchangedSinceMs = 0
-    const restartExpiry = (): void => {
-      unchangedSinceMs = performance.now()
+    const restartExpiry = (error: unknown): never => {
+      seenVersion = undefined
+      throw error
     }
-    let lease = await read().catch(ignoreApiError(403))
-    while (lease !== undefined) {
-      const { uid, resourceVersion } = lease.metadata
-      const { holderIdentity, leaseDurationSeconds = LEASE_SECONDS } = specOf(lease)
-      const holder = `${printable(String(holderIdentity))}, which is changing the project ${namespace}`
-      if (uid !== seen?.metadata.uid) this.#report.note(`waiting for ${holder}`)
-      if (resourceVersion !== seen?.metadata.resourceVersion) restartExpiry()
-      seen = lease
-      if (performance.now() >= untilMs) throw new ProjectError(`timed out waiting for ${holder}`)
-      if (performance.now() - unchangedSinceMs > Number(leaseDurationSeconds) * 1_000) {
-        const body = { preconditions: { uid, resourceVersion } }
-        await this.#api.request('DELETE', this.#path, { body, signal }).catch(ignoreApiError(404, 409))
-      }
-      await sleep(systemClock, POLL_MS, signal)
-      // The holder cannot renew while the server is unavailable.
-      lease = await retryTransient(signal, read, { untilMs, onRetry: restartExpiry })
+    const deleteIfExpired = async ({ metadata: { uid, resourceVersion }, spec }: Lease): Promise<undefined> => {
+      if (resourceVersion !== seenVersion) unchangedSinceMs = performance.now()
+      seenVersion = resourceVersion
+      const durationMs = (spec?.leaseDurationSeconds ?? LEASE_SECONDS) * 1_000
+      if (performance.now() - unchangedSinceMs <= durationMs) return
+      const options = { namespace, preconditions: { uid, resourceVersion }, signal }
+      await deleteObject(this.#api, LEASES, LOCK_NAME, options).catch(ignoreApiError(404, 409))
     }
-    if (seen !== undefined) await this.#waitForNamespace(signal, untilMs)
+    const describeHolder = ({ spec }: Lease): string =>
+      `${printable(String(spec?.holderIdentity))}, which is changing the project ${namespace}`
+    await follow(
+      { signal, out: this.#report },
+      {
+        subject: 'the lock',
+        initial,
+        // The holder cannot renew while the server is unavailable.
+        read: () => readLease().catch(restartExpiry),
+        check: deleteIfExpired,
+        describe: (lease) => `waiting for ${describeHolder(lease)}`,
+        onDeleted: () => undefined,
+        timeoutMs: untilMs - performance.now(),
+        onTimeout: (lease) => {
+          throw new ProjectError(`timed out waiting for ${describeHolder(lease)}`)
+        },
+      },
+    )
+    await this.#waitForNamespace(signal, untilMs)
   }
 
-  /** If the holder has deleted the project, its Lease disappears shortly before the namespace. */
+  /** Waits for the end of a deletion of the project, whose Lease disappears shortly before the namespace. */
   async #waitForNamespace(signal: AbortSignal, untilMs: number): Promise<void> {
-    const read = () => readObjectIfExists(this.#api, NAMESPACES, this.#namespace, { signal })
-    const endMs = Math.min(untilMs, performance.now() + NAMESPACE_DELETION_MS)
-    while (performance.now() < endMs && (await read())?.metadata.deletionTimestamp)
-      await sleep(systemClock, POLL_MS, signal)
+    await follow(
+      { signal, out: this.#report },
+      {
+        subject: `namespace/${this.#namespace}`,
+        read: () => readObjectIfExists(this.#api, NAMESPACES, this.#namespace, { signal }),
+        check: ({ metadata }) => !metadata.deletionTimestamp || undefined,
+        onDeleted: () => true,
+        timeoutMs: Math.min(untilMs - performance.now(), NAMESPACE_DELETION_MS),
+        onTimeout: () => true,
+      },
+    )
   }
 
   /** `unavailable` means that the namespace is missing or being deleted, or that the caller may not create Leases. */
@@ -113,9 +130,9 @@ export class ProjectLock {
     if (owner === undefined || owner.metadata.deletionTimestamp) return 'unavailable'
     this.#sinceRenewalMs = startStopwatch()
     try {
-      const call = { body: newLease(owner, this.session.io.env.USER), signal }
-      const { value } = await this.#api.request('POST', collectionPath(LEASES, this.#namespace), call)
-      this.#uid = (value as ApiObject).metadata.uid
+      const draft = newLease(owner, this.session.io.env.USER)
+      const lease = await createObject(this.#api, LEASES, draft, { namespace: this.#namespace, signal })
+      this.#uid = lease.metadata.uid
     } catch (error) {
       if (isApiError(error, 409)) return 'busy'
       if (!isApiError(error, 403) || !isPermissionDenied(error)) throw error
@@ -130,8 +147,11 @@ export class ProjectLock {
   async release(): Promise<void> {
     this.#released.abort()
     if (this.#uid === undefined || this.lost.aborted) return
-    const call = { body: { preconditions: { uid: this.#uid } }, signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) }
-    await this.#api.request('DELETE', this.#path, call).catch(() => undefined)
+    await deleteObject(this.#api, LEASES, LOCK_NAME, {
+      namespace: this.#namespace,
+      preconditions: { uid: this.#uid },
+      signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
+    }).catch(() => undefined)
   }
 
   /** A failed renewal does not end the command, which can thus outlast a restart of the server. */
@@ -148,8 +168,8 @@ export class ProjectLock {
   async #renew(): Promise<void> {
     const sinceRequestMs = startStopwatch()
     try {
-      await this.#api.request('PATCH', this.#path, {
-        contentType: 'application/merge-patch+json',
+      await patchObject(this.#api, LEASES, LOCK_NAME, {
+        namespace: this.#namespace,
         // The UID makes the request fail on the Lease of another holder.
         body: { metadata: { uid: this.#uid }, spec: { renewTime: microTime() } },
         signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
@@ -164,11 +184,9 @@ export class ProjectLock {
 }
 
 /** An object with an owner does not keep `delete` or a revert from removing the namespace. */
-function newLease({ metadata: { name, uid } }: ApiObject, user: string | undefined): object {
+function newLease({ metadata: { name, uid } }: ApiObject, user: string | undefined): Draft<Lease> {
   const holderIdentity = `${user ? `${user}@` : ''}${hostname()} (pid ${process.pid})`
   return {
-    apiVersion: 'coordination.k8s.io/v1',
-    kind: LEASES.kind,
     metadata: { name: LOCK_NAME, ownerReferences: [{ apiVersion: 'v1', kind: NAMESPACES.kind, name, uid }] },
     spec: { holderIdentity, leaseDurationSeconds: LEASE_SECONDS, acquireTime: microTime() },
   }

@@ -2,20 +2,20 @@
 
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { recordAt } from '../../../crds/kind/record.ts'
 import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import {
   discover,
-  objectPath,
   parseTargets,
   qualifiedName,
   type ResourceType,
   typeOfObject,
 } from '../../../lib/client/resources.ts'
 import type { Manifest, ManifestError } from '../../../lib/domain/manifests/manifest-text.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { describeFailure } from '../client/api.ts'
-import { listObjects, readObjectIfExists } from '../client/objects.ts'
+import { follow, noteChanges, readerOf } from '../client/follow.ts'
+import { deleteObject, listObjects } from '../client/objects.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
@@ -33,14 +33,17 @@ export interface DeleteOptions {
   readonly ignoreNotFound?: boolean
 }
 
+interface Deleting {
+  readonly target: Reference
+  readonly uid: string | undefined
+}
+
 type Item = Manifest | ManifestError
 type PropagationPolicy = 'Background' | 'Foreground'
-type Outcome = { readonly target: Reference; readonly uid?: string | undefined } | { readonly failure: unknown }
+type Outcome = Deleting | { readonly failure: unknown }
 
 export const DEFAULT_DELETE_SECONDS = 60
 const CONCURRENCY = 16
-const FIRST_POLL_MS = 50
-const MAX_POLL_MS = 1_000
 
 /** `items` are the contents of `-f`, if it was given. */
 export async function deleteObjects(
@@ -78,7 +81,7 @@ export async function deleteTargets(
   const { out, signal, wording } = session
   const timeoutMs = parseDurationMs(options.timeout ?? `${DEFAULT_DELETE_SECONDS}s`)
   const failures: string[] = []
-  const deleting: { readonly target: Reference; readonly uid?: string | undefined }[] = []
+  const deleting: Deleting[] = []
   await mapConcurrentlyInOrder(
     targets,
     CONCURRENCY,
@@ -151,35 +154,28 @@ async function deleteOne(
   target: Reference,
   propagationPolicy: PropagationPolicy,
 ): Promise<Outcome> {
-  const path = objectPath(target.type, target.name, target.namespace)
+  const { type, name, namespace } = target
   try {
-    const { value } = await api.request('DELETE', path, { body: { propagationPolicy }, signal })
-    const { details, metadata } = value as { details?: { uid?: string }; metadata?: { uid?: string } }
-    return { target, uid: details?.uid ?? metadata?.uid }
+    const response = await deleteObject(api, type, name, { namespace, propagationPolicy, signal })
+    // The response is a Status or the object.
+    const uid = recordAt(response, 'details')?.uid ?? recordAt(response, 'metadata')?.uid
+    return { target, uid: typeof uid === 'string' ? uid : undefined }
   } catch (failure) {
     return { failure }
   }
 }
 
 /** Describes the objects that are left at the timeout, with their finalizers. */
-async function waitForAll(
-  session: Session,
-  deleting: readonly { readonly target: Reference; readonly uid?: string | undefined }[],
-  timeoutMs: number,
-): Promise<string[]> {
+async function waitForAll(session: Session, deleting: readonly Deleting[], timeoutMs: number): Promise<string[]> {
   // As in kubectl, 0 means no limit.
   const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
+  // The concurrent waits announce an outage once.
+  const waiting = { ...session, out: { ...session.out, note: noteChanges(session) } }
   const remaining: string[] = []
   await mapConcurrentlyInOrder(
     deleting,
     CONCURRENCY,
-    async ({ target, uid }): Promise<string | undefined> => {
-      try {
-        return await waitUntilGone(session, target, uid, endMs)
-      } catch (error) {
-        return describeFailure(error)
-      }
-    },
+    (each) => waitUntilGone(waiting, each, endMs).catch(describeFailure),
     async (problem) => {
       session.signal.throwIfAborted()
       if (problem !== undefined) remaining.push(problem)
@@ -188,18 +184,18 @@ async function waitForAll(
   return remaining
 }
 
-async function waitUntilGone(
-  { api, signal }: Session,
-  { type, name, namespace }: Reference,
-  uid: string | undefined,
-  endMs: number,
-): Promise<string | undefined> {
-  for (let pauseMs = FIRST_POLL_MS; ; pauseMs = Math.min(pauseMs * 2, MAX_POLL_MS)) {
-    const object = await readObjectIfExists(api, type, name, { namespace, signal })
-    if (object === undefined || (uid !== undefined && object.metadata.uid !== uid)) return undefined
-    if (performance.now() >= endMs) return describePendingDeletion(type, object)
-    if (!(await sleep(systemClock, Math.min(pauseMs, endMs - performance.now()), signal))) return undefined
-  }
+/** Returns a message if the object still exists at `endMs`. */
+async function waitUntilGone(session: Session, { target, uid }: Deleting, endMs: number): Promise<string | undefined> {
+  const { type, name, namespace } = target
+  const metadata = { name, ...(namespace && { namespace }), ...(uid && { uid }) }
+  return await follow<ApiObject, string | undefined>(session, {
+    subject: qualifiedName(type, name),
+    read: readerOf(session, type, { metadata }),
+    check: () => undefined,
+    onDeleted: () => undefined,
+    timeoutMs: endMs - performance.now(),
+    onTimeout: (object) => describePendingDeletion(type, object),
+  })
 }
 
 function describePendingDeletion(type: ResourceType, { metadata }: ApiObject): string {

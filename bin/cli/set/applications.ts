@@ -1,26 +1,27 @@
 /** `flotilla set application`, and the commands for each of its settings. The server validates the values. */
 
 import { UNITS_NAMESPACE } from '../../../crds/group.ts'
-import {
-  CronJob,
-  DaemonSet,
-  Deployment,
-  type Pod,
-  PodDisruptionBudget,
-  StatefulSet,
-  Unit,
-} from '../../../crds/index.ts'
-import type { Kind, ObjectOf } from '../../../crds/kind/kind.ts'
-import { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
+import type { CronJob } from '../../../crds/index.ts'
+import type { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
 import { isParent, parentName } from '../../../crds/unit/unit-set.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
-import { objectPath } from '../../../lib/client/resources.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import {
+  CRON_JOBS,
+  DAEMON_SETS,
+  DEPLOYMENTS,
+  DISRUPTION_BUDGETS,
+  isOfType,
+  type ResourceType,
+  STATEFUL_SETS,
+  UNITS,
+} from '../../../lib/client/resources.ts'
 import { budgetSelects } from '../../../lib/domain/workloads/disruption.ts'
-import { readObject } from '../client/objects.ts'
+import { createObject, listObjects, patchObject, readObject } from '../client/objects.ts'
 import { type Permission, permissionFor, requirePermissions } from '../client/permissions.ts'
 import { formatReference, type Reference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
+import { AUTOSCALERS } from '../objects/autoscalers.ts'
+import { isSameType } from '../workloads/members.ts'
 import {
   type Application,
   changesSpec,
@@ -32,7 +33,10 @@ import {
 } from './plan.ts'
 
 type Replicated = Exclude<Application, CronJob>
-type Autoscaler = ObjectOf<typeof HorizontalPodAutoscaler>
+
+interface ApplicationReference extends Reference {
+  readonly type: ResourceType<Application>
+}
 
 interface SendOptions {
   readonly isDryRun: boolean
@@ -44,16 +48,17 @@ interface Write {
   readonly send: (options: SendOptions) => Promise<string>
 }
 
-const KINDS = [Deployment, StatefulSet, DaemonSet, Unit]
+const REPLICATED_TYPES = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, UNITS]
 const MAX_ATTEMPTS = 8
-/** A warning of what "would" happen suggests that nothing does, although the real write follows. */
-const SILENT_DRY_RUN = { query: { dryRun: 'All' }, onWarning: (): void => undefined }
+/** A dry run that prints no warnings, because the real write follows, and they describe what "would" happen. */
+const SILENT_DRY_RUN = { isDryRun: true, onWarning: (): void => undefined }
 
 /** Changes the spec with one request, so that the application rolls out once. */
 export async function setApplication(session: Session, word: string, settings: Settings): Promise<void> {
   checkSettings(settings)
   const { replicas, maxUnavailable } = settings
-  const reference = await resolveApplication(session, word, settings.limits ? [...KINDS, CronJob] : KINDS)
+  const types = settings.limits ? [...REPLICATED_TYPES, CRON_JOBS] : REPLICATED_TYPES
+  const reference = await resolveApplication(session, word, types)
   const autoscaler = replicas === undefined ? undefined : await findAutoscaler(session, reference)
   const specSettings: Settings = autoscaler ? { ...settings, replicas: undefined } : settings
 
@@ -77,40 +82,44 @@ async function checkWrites(session: Session, writes: readonly Write[]): Promise<
   for (const write of writes) await write.send({ isDryRun: true })
 }
 
-async function findAutoscaler({ api, signal }: Session, reference: Reference): Promise<Autoscaler | undefined> {
+async function findAutoscaler(
+  { api, signal }: Session,
+  reference: Reference,
+): Promise<HorizontalPodAutoscaler | undefined> {
   const scope = { namespace: reference.namespace ?? UNITS_NAMESPACE, signal }
-  const { items } = await typedClient(api).list(HorizontalPodAutoscaler, scope)
+  const { items } = await listObjects(api, AUTOSCALERS, scope)
   return items.find(
     ({ spec: { scaleTargetRef: target } }) => target.kind === reference.type.kind && target.name === reference.name,
   )
 }
 
-function prepareMinimum({ api, signal }: Session, autoscaler: Autoscaler, replicas: number): Write {
-  const { group, plural } = HorizontalPodAutoscaler
+function prepareMinimum({ api, signal }: Session, autoscaler: HorizontalPodAutoscaler, replicas: number): Write {
+  const { group, plural } = AUTOSCALERS
   const { name, namespace = UNITS_NAMESPACE } = autoscaler.metadata
   const body = { spec: { minReplicas: replicas, maxReplicas: Math.max(replicas, autoscaler.spec.maxReplicas) } }
   const send = async ({ isDryRun }: SendOptions): Promise<string> => {
-    await typedClient(api).patch(HorizontalPodAutoscaler, name, { namespace, signal, isDryRun, type: 'merge', body })
+    await patchObject(api, AUTOSCALERS, name, { namespace, signal, isDryRun, body })
     return `horizontalpodautoscaler/${namespace}/${name} configured with a minimum of ${replicas}`
   }
   return { permission: { verb: 'patch', group, resource: plural, namespace, name }, send }
 }
 
-async function prepareBudget(session: Session, reference: Reference, limit: string): Promise<Write> {
+async function prepareBudget(session: Session, reference: ApplicationReference, limit: string): Promise<Write> {
   const { api, signal } = session
-  const application = (await readApplication(session, reference)) as Replicated
+  const application = await readApplication(session, reference)
+  if (isOfType(application, CRON_JOBS))
+    throw new Error(`${formatReference(reference)} has no replicas for a budget to protect`)
   const labels = readMemberLabels(application) ?? {}
-  const client = typedClient(api)
   const scope = { namespace: reference.namespace ?? UNITS_NAMESPACE, signal }
   const maxUnavailable = parseIntOrString(limit)
-  const budgets = { group: PodDisruptionBudget.group, resource: PodDisruptionBudget.plural, namespace: scope.namespace }
+  const budgets = { group: DISRUPTION_BUDGETS.group, resource: DISRUPTION_BUDGETS.plural, namespace: scope.namespace }
 
-  const { items } = await client.list(PodDisruptionBudget, scope)
+  const { items } = await listObjects(api, DISRUPTION_BUDGETS, scope)
   const existing = items.find((budget) => budgetSelects(budget, { metadata: { name: reference.name, labels } }))
   if (existing) {
     const body = { spec: { maxUnavailable, minAvailable: null } }
     const patch = async ({ isDryRun }: SendOptions): Promise<string> => {
-      await client.patch(PodDisruptionBudget, existing.metadata.name, { ...scope, isDryRun, type: 'merge', body })
+      await patchObject(api, DISRUPTION_BUDGETS, existing.metadata.name, { ...scope, isDryRun, body })
       return `poddisruptionbudget/${scope.namespace}/${existing.metadata.name} configured`
     }
     return { permission: { ...budgets, verb: 'patch', name: existing.metadata.name }, send: patch }
@@ -125,8 +134,9 @@ async function prepareBudget(session: Session, reference: Reference, limit: stri
     .filter(Boolean)
     .join('-')
   const create = async ({ isDryRun }: SendOptions): Promise<string> => {
-    await client.create(
-      PodDisruptionBudget,
+    await createObject(
+      api,
+      DISRUPTION_BUDGETS,
       { metadata: { name, namespace: scope.namespace }, spec: { selector, maxUnavailable } },
       { ...scope, isDryRun },
     )
@@ -138,17 +148,21 @@ async function prepareBudget(session: Session, reference: Reference, limit: stri
 async function resolveApplication(
   session: Session,
   word: string,
-  kinds: readonly Pick<Kind, 'group' | 'kind'>[],
-): Promise<Reference> {
+  types: readonly ResourceType<Application>[],
+): Promise<ApplicationReference> {
   const reference = await resolveReference(session, word)
-  if (kinds.some(({ group, kind }) => group === reference.type.group && kind === reference.type.kind)) return reference
+  const type = types.find((each) => isSameType(each, reference.type))
+  if (type) return { ...reference, type }
   const scale = `flotilla compose -p ${reference.namespace} scale ${reference.name}=COUNT`
   const hint = reference.type.kind === 'Service' ? `; to scale a Compose service: ${scale}` : ''
   throw new Error(`${word} is not a unit, a Deployment, a StatefulSet or a DaemonSet${hint}`)
 }
 
-async function readApplication({ api, signal }: Session, { type, namespace, name }: Reference): Promise<Application> {
-  const application = (await readObject(api, type, name, { namespace, signal })) as Application
+async function readApplication(
+  { api, signal }: Session,
+  { type, namespace, name }: ApplicationReference,
+): Promise<Application> {
+  const application = await readObject(api, type, name, { namespace, signal })
   const parent = isUnit(application) ? parentName(application) : undefined
   if (parent) throw new Error(`${name} is an instance; change ${parent} instead`)
   return application
@@ -157,27 +171,28 @@ async function readApplication({ api, signal }: Session, { type, namespace, name
 /** `plan` returns a merge patch of the spec. */
 async function patchSpec(
   session: Session,
-  reference: Reference,
+  reference: ApplicationReference,
   { isDryRun }: SendOptions,
   plan: (application: Application) => object,
 ): Promise<string> {
   const { api, signal } = session
-  const path = objectPath(reference.type, reference.name, reference.namespace)
-  const options = { contentType: 'application/merge-patch+json', signal, ...(isDryRun && SILENT_DRY_RUN) }
+  const options = { namespace: reference.namespace, signal, ...(isDryRun && SILENT_DRY_RUN) }
   const isChanged = await retryOnConflict(MAX_ATTEMPTS, async () => {
     const application = await readApplication(session, reference)
     const body = withResourceVersion({ spec: plan(application) }, application.metadata.resourceVersion)
-    const { value } = await api.request('PATCH', path, { ...options, body })
-    return (value as Application).metadata.generation !== application.metadata.generation
+    const patched = await patchObject(api, reference.type, reference.name, { ...options, body })
+    return patched.metadata.generation !== application.metadata.generation
   })
   const name = formatReference(reference)
   if (!isChanged) return `${name} unchanged`
   const effect =
-    reference.type.kind === CronJob.kind ? 'its next run has the change' : `"flotilla status ${name}" shows the rollout`
+    reference.type.kind === CRON_JOBS.kind
+      ? 'its next run has the change'
+      : `"flotilla status ${name}" shows the rollout`
   return `${name} configured; ${effect}`
 }
 
 function readMemberLabels(application: Replicated): Readonly<Record<string, string>> | undefined {
-  if (!isUnit(application)) return (application.spec.template as Pod).metadata.labels
+  if (!isUnit(application)) return application.spec.template.metadata?.labels ?? undefined
   return isParent(application) ? application.spec.template?.labels : application.metadata.labels
 }

@@ -1,11 +1,8 @@
 /** `flotilla set isolation`. */
 
-import { Namespace, NetworkPolicy, Service } from '../../../crds/index.ts'
-import type { ObjectOf } from '../../../crds/kind/kind.ts'
+import type { NetworkPolicy, Service } from '../../../crds/index.ts'
 import { selectsComposePods } from '../../../crds/kubernetes/compose-labels.ts'
-import { Ingress } from '../../../crds/kubernetes/network.ts'
-import type { Draft } from '../../../lib/client/client.ts'
-import { typedClient } from '../../../lib/client/typed-client.ts'
+import { INGRESSES, NAMESPACES, NETWORK_POLICIES, type ObjectOfType, SERVICES } from '../../../lib/client/resources.ts'
 import { listServiceBackends } from '../../../lib/domain/ingress/backends.ts'
 import {
   ISOLATION_LABEL,
@@ -15,61 +12,57 @@ import {
   SAME_NAMESPACE_POLICY,
 } from '../../../lib/domain/network/namespace-isolation.ts'
 import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
+import { createObject, type Draft, deleteObject, listObjects, patchObject, readObject } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
-type PolicySpec = NonNullable<Draft<typeof NetworkPolicy>['spec']>
+type PolicySpec = NonNullable<Draft<NetworkPolicy>['spec']>
 
 export async function isolateNamespace(session: Session, name: string): Promise<void> {
   const { api, out, signal } = session
-  const client = typedClient(api)
-  const policies = { group: NetworkPolicy.group, resource: NetworkPolicy.plural, namespace: name }
+  const policies = { group: NETWORK_POLICIES.group, resource: NETWORK_POLICIES.plural, namespace: name }
   await requirePermissions(session, [
-    { verb: 'patch', resource: Namespace.plural, name, namespace: name },
+    { verb: 'patch', resource: NAMESPACES.plural, name, namespace: name },
     ...['list', 'create', 'patch', 'delete'].map((verb) => ({ ...policies, verb })),
-    ...[Service, Ingress].map(({ group, plural }) => ({ verb: 'list', group, resource: plural, namespace: name })),
+    ...[SERVICES, INGRESSES].map(({ group, plural }) => ({ verb: 'list', group, resource: plural, namespace: name })),
   ])
-  const { metadata } = await client.get(Namespace, name, { signal })
+  const { metadata } = await readObject(api, NAMESPACES, name, { signal })
   const level = metadata.labels?.[ENFORCE_LABEL] === 'restricted' ? 'restricted' : 'baseline'
-  await client.patch(Namespace, name, {
-    type: 'merge',
-    body: { metadata: { labels: { [ENFORCE_LABEL]: level } } },
-    signal,
-  })
+  await patchObject(api, NAMESPACES, name, { body: { metadata: { labels: { [ENFORCE_LABEL]: level } } }, signal })
   await out.line(`namespace/${name} enforces the ${level} Pod Security Standard for new pods`)
   await applyPolicies(session, name)
 }
 
 async function applyPolicies({ api, out, signal }: Session, namespace: string): Promise<void> {
-  const client = typedClient(api)
   const scope = { namespace, signal }
-  const { items: policies } = await client.list(NetworkPolicy, scope)
+  const { items: policies } = await listObjects(api, NETWORK_POLICIES, scope)
   // Policies add up, so ours would allow traffic that the user's deny.
   if (policies.some(isUserPolicy))
     return await out.line(`namespace/${namespace} has NetworkPolicies of its own, so none was added or changed`)
 
-  const { items: services } = await client.list(Service, scope)
-  const { items: ingresses } = await client.list(Ingress, scope)
+  const { items: services } = await listObjects(api, SERVICES, scope)
+  const { items: ingresses } = await listObjects(api, INGRESSES, scope)
   const planned = planPolicies(services, ingresses)
   const existing = policies.filter((policy) => policy.metadata.labels?.[ISOLATION_LABEL] && !isProxyPolicy(policy))
   const existingNames = existing.map(({ metadata }) => metadata.name)
   for (const [name, spec] of planned) {
     if (existingNames.includes(name))
-      await client.patch(NetworkPolicy, name, {
+      await patchObject(api, NETWORK_POLICIES, name, {
         ...scope,
         type: 'json',
         body: [{ op: 'add', path: '/spec', value: spec }],
       })
     else
-      await client.create(
-        NetworkPolicy,
+      await createObject(
+        api,
+        NETWORK_POLICIES,
         { metadata: { name, namespace, labels: { [ISOLATION_LABEL]: 'true' } }, spec },
         scope,
       )
     await out.line(`networkpolicy/${namespace}/${name} applied`)
   }
   for (const name of existingNames.filter((each) => !planned.has(each))) {
-    await client.delete(NetworkPolicy, name, scope)
+    await deleteObject(api, NETWORK_POLICIES, name, scope)
     await out.line(`networkpolicy/${namespace}/${name} deleted`)
   }
   out.note('other namespaces reach only the published ports; run this command again after you publish a Service')
@@ -78,7 +71,7 @@ async function applyPolicies({ api, out, signal }: Session, namespace: string): 
 /** By name. The published ports come first, so that they are never closed. */
 function planPolicies(
   services: readonly Service[],
-  ingresses: readonly ObjectOf<typeof Ingress>[],
+  ingresses: readonly ObjectOfType<typeof INGRESSES>[],
 ): Map<string, PolicySpec> {
   const backends = ingresses.flatMap(listServiceBackends)
   const policies = new Map<string, PolicySpec>()

@@ -2,7 +2,6 @@
 import { type CronJob, type DaemonSet, type Deployment, type Pod, type StatefulSet, Unit } from '../../../crds/index.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import { MACHINE_SPREAD } from '../../../crds/kubernetes/node-labels.ts'
-import { templateOf } from '../../../crds/kubernetes/pod/template.ts'
 import { readFailoverOptions } from '../../../crds/unit/x-fleet.ts'
 
 type Workload = Deployment | StatefulSet | DaemonSet
@@ -89,11 +88,12 @@ function planUnit({ spec }: Unit, word: string, settings: Settings): object {
 function planWorkload(workload: Workload | CronJob, word: string, settings: Settings): object {
   if (settings.failover !== undefined) throw new Error(`${word} is not a unit; a pod always stays with its volumes`)
   if (settings.limits?.tasks) throw new Error(`${word} is not a unit; all containers have the same limit of tasks`)
-  const pod = (templateOf(workload) as unknown as Pod).spec
+  const { spec } = workload
+  const template = 'jobTemplate' in spec ? spec.jobTemplate.spec?.template : spec.template
+  const pod: Pod['spec'] = template?.spec ?? { containers: [] }
   const isInit = pod.initContainers?.some(({ name }) => name === settings.container)
   const field = isInit ? 'initContainers' : 'containers'
   const containers = planContainers(pod[field] ?? [], word, settings)
-  const { spec } = workload
   if ('jobTemplate' in spec) return { jobTemplate: { spec: { template: { spec: { [field]: containers } } } } }
   // The pods that a rollout is about to replace must not count.
   const group = { labelSelector: spec.selector, matchLabelKeys: ['pod-template-hash'] }

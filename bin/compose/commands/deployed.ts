@@ -46,12 +46,15 @@ export async function readDeployed(
   name: string,
   settings: RolloutSettings = {},
 ): Promise<DeployedProject> {
-  const list = async (type: ResourceType) => {
-    const { items } = await listObjects(api, type, { ...selectProject(name), signal })
+  const selection = { ...selectProject(name), signal }
+  const listWorkloads = async (type: ResourceType) => {
+    const { items } = await listObjects(api, type, selection)
     return items.map((object) => ({ type, object }))
   }
-  const [listedPods = [], ...workloads] = await Promise.all([PODS, ...SERVICE_TYPES].map(list))
-  const pods = listedPods.map(({ object }) => object as Pod)
+  const [{ items: pods }, ...workloads] = await Promise.all([
+    listObjects(api, PODS, selection),
+    ...SERVICE_TYPES.map(listWorkloads),
+  ])
   const describeAll = (nameOf: (workload: ApiObject) => string | undefined): DeployedService[] =>
     workloads
       .flat()

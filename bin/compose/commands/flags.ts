@@ -1,16 +1,12 @@
 /** Parses the values of Compose's flags, and refuses those that have no meaning on a fleet. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
 
-export function collect(value: string, earlier: readonly string[] = []): string[] {
-  return [...earlier, value]
-}
-
 export function parseCount(text: string): number {
   if (!/^\d{1,6}$/.test(text)) throw new InvalidArgumentError('expected a whole number')
   return Number(text)
 }
 
-export function collectScale(text: string, earlier: ReadonlyMap<string, number> = new Map()): Map<string, number> {
+export function appendScaleValue(text: string, earlier: ReadonlyMap<string, number> = new Map()): Map<string, number> {
   const [, service, count] = /^([^=]+)=(\d{1,6})$/.exec(text) ?? []
   if (service === undefined) throw new InvalidArgumentError('expected SERVICE=COUNT, such as web=3')
   return new Map([...earlier, [service, Number(count)]])

@@ -2,11 +2,10 @@
 import { type Command, Option } from 'commander'
 import { runClient, type Session, withExamples, withKubeconfig } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
-import { jsonOutputOption } from '../../cli/terminal/options.ts'
+import { appendFlagValue, jsonOutputOption } from '../../cli/terminal/options.ts'
 import {
   acceptFlags,
-  collect,
-  collectScale,
+  appendScaleValue,
   parseCount,
   pullOption,
   refuseFlags,
@@ -26,11 +25,11 @@ const NO_DRY_RUN = {
 
 export function addComposeCommands(program: Command, io: Io): void {
   const group = withKubeconfig(program.command('compose').description('manage a Compose project by service name'))
-    .option('-f, --file <path>', 'Compose file (repeatable; default: found as Compose finds it)', collect)
+    .option('-f, --file <path>', 'Compose file (repeatable; default: found as Compose finds it)', appendFlagValue)
     .option('-p, --project-name <name>', 'name of the project, and thus of its namespace')
     .option('--project-directory <dir>', 'base of relative paths (default: the directory of the first file)')
-    .option('--env-file <file>', 'read variables from this file instead of .env (repeatable)', collect)
-    .option('--profile <name>', 'enable a profile (repeatable)', collect)
+    .option('--env-file <file>', 'read variables from this file instead of .env (repeatable)', appendFlagValue)
+    .option('--profile <name>', 'enable a profile (repeatable)', appendFlagValue)
     .addOption(new Option('--progress <mode>', 'progress output').choices(['auto', 'tty', 'plain', 'quiet']))
     .addOption(new Option('--ansi <mode>', 'colors').choices(['auto', 'never']))
   // Otherwise the -f of an unknown command, as in `rm -f`, would be read as --file.
@@ -91,7 +90,11 @@ function addWaitOptions(command: Command): Command {
     .option('--atomic', 'like --wait, but revert every change otherwise')
     .addOption(waitTimeoutOption())
     .option('--min-ready <duration>', 'how long they must then stay healthy without a restart')
-    .option('--allow-detach <service>', 'let this service start without the data that it had (repeatable)', collect)
+    .option(
+      '--allow-detach <service>',
+      'let this service start without the data that it had (repeatable)',
+      appendFlagValue,
+    )
     .option('--dry-run', 'run the checks and list the changes')
 }
 
@@ -104,7 +107,7 @@ function addUp(group: Command, io: Io): void {
     .option('--no-deps', 'leave out the dependencies of the named services')
     .option('--force-recreate', 'replace the containers even if nothing has changed')
     .addOption(new Option('--no-recreate', 'keep the deployed services as they are').conflicts('forceRecreate'))
-    .option('--scale <service=count>', 'override the number of containers (repeatable)', collectScale)
+    .option('--scale <service=count>', 'override the number of containers (repeatable)', appendScaleValue)
     .option('--remove-orphans', 'delete the services that have left the file, but not their volumes')
     .option('--timestamps', 'show the time of each log line')
   addLogFormatOptions(command)
@@ -145,7 +148,11 @@ function addPs(group: Command, io: Io): void {
     .option('-a, --all', 'also list exited, stopped and one-off containers')
     .option('-q, --quiet', 'print only the IDs, which are the names of the pods')
     .option('--services', 'print only the names of the services')
-    .option('--status <state>', 'created, running, restarting, removing, exited or unknown (repeatable)', collect)
+    .option(
+      '--status <state>',
+      'created, running, restarting, removing, exited or unknown (repeatable)',
+      appendFlagValue,
+    )
     .option('--filter <status=state>', 'same as --status')
     .addOption(new Option('--format <format>', 'json prints one object per line').choices(['table', 'json']))
     .addOption(jsonOutputOption())
@@ -178,7 +185,7 @@ function addProcessCommand(group: Command, name: string, description: string): C
   return command
     .passThroughOptions()
     .option('-d, --detach', 'leave the command running in the background')
-    .option('-e, --env <name[=value]>', 'set a variable (repeatable)', collect)
+    .option('-e, --env <name[=value]>', 'set a variable (repeatable)', appendFlagValue)
     .option('-u, --user <user[:group]>', 'run as this user')
     .option('-w, --workdir <dir>', 'working directory')
     .option('-T, --no-tty', 'allocate no terminal (default: one if standard input and output are terminals)')
@@ -203,15 +210,15 @@ function addRun(group: Command, io: Io): void {
   )
     .argument('[command...]', "the command and its arguments (default: the service's)")
     .option('--entrypoint <command>', 'override the entrypoint')
-    .option('-v, --volume <volume:path[:ro]>', 'also mount a named volume of the project (repeatable)', collect)
+    .option('-v, --volume <volume:path[:ro]>', 'also mount a named volume of the project (repeatable)', appendFlagValue)
     .option('--name <name>', 'name of the container')
     .option('--no-deps', 'do not start the dependencies')
     .option('--rm', 'with -d: delete the container when it exits, not a day later; others are always deleted')
     .option('--build', 'build the image first (the default)')
     .option('--no-build', 'use the image that exists')
     .addOption(pullOption())
-    .option('--cap-add <name>', 'add a Linux capability (repeatable)', collect)
-    .option('--cap-drop <name>', 'drop a Linux capability (repeatable)', collect)
+    .option('--cap-add <name>', 'add a Linux capability (repeatable)', appendFlagValue)
+    .option('--cap-drop <name>', 'drop a Linux capability (repeatable)', appendFlagValue)
   acceptFlags(command, ['-q, --quiet', '--quiet-pull'])
   const usePortForward = 'a one-off container gets no traffic; reach it with "kubectl port-forward"'
   refuseFlags(command, {
@@ -244,7 +251,7 @@ function addLifecycle(group: Command, io: Io): void {
   const scale = group
     .command('scale')
     .description('set the number of containers of services')
-    .argument('<service=count...>', 'such as web=3', collectScale)
+    .argument('<service=count...>', 'such as web=3', appendScaleValue)
     .option('--no-deps', 'do not start stopped dependencies')
   setHandler(scale, io, async () => (await import('./lifecycle.ts')).scale)
 }

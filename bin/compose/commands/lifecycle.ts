@@ -7,6 +7,7 @@ import { namespaceName } from '../../../lib/domain/compose/names.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
 import { listWritableClaims } from '../../../lib/domain/workloads/writable-claims.ts'
 import { hasFeature } from '../../cli/client/fleet-info.ts'
+import { createObject, patchObject } from '../../cli/client/objects.ts'
 import { permissionFor, requirePermissions } from '../../cli/client/permissions.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { RESTARTED_AT } from '../../cli/workloads/restart.ts'
@@ -28,15 +29,7 @@ import {
   recreateJob,
   type WorkloadChange,
 } from '../service-state.ts'
-import {
-  createObject,
-  DRY_RUN,
-  deleteJob,
-  deleteObject,
-  patchObject,
-  uninterrupted,
-  withStopTimeout,
-} from '../writes.ts'
+import { deleteByUid, deleteJob, SILENT_DRY_RUN, uninterrupted, withStopTimeout } from '../writes.ts'
 import { createServiceWaiter, type ServiceWaiter } from './await-service.ts'
 import {
   type DeployedProject,
@@ -236,7 +229,7 @@ function describeScaledToZero(name: string): string {
 
 /** Finds a refusal before any service is changed. The server cannot check a Job that does not exist yet. */
 async function checkScale(
-  { session }: Context,
+  { session: { api, signal } }: Context,
   { name, type, workload }: DeployedService,
   replicas: number,
 ): Promise<void> {
@@ -246,7 +239,8 @@ async function checkScale(
     `service ${name}: ${replicas} containers would write to the volume ${claim}; run one, or mount it ":ro"`,
   )
   if (type === JOBS) throw refusal
-  await patchObject(session, type, workload, { spec: { replicas } }, DRY_RUN).catch((error: unknown) => {
+  const dryRun = { ...SILENT_DRY_RUN, namespace: workload.metadata.namespace, body: { spec: { replicas } }, signal }
+  await patchObject(api, type, workload.metadata.name, dryRun).catch((error: unknown) => {
     throw isApiError(error, 403, 422) ? refusal : error
   })
 }
@@ -257,13 +251,14 @@ async function applyChange(
   change: WorkloadChange,
 ): Promise<void> {
   const pods = containers.flatMap(({ pod }) => pod ?? [])
+  const { name, namespace } = workload.metadata
   if (change.do === 'patch')
     return await withStopTimeout(session, pods, options.timeout, () =>
-      patchObject(session, type, workload, change.patch),
+      patchObject(session.api, type, name, { namespace, body: change.patch, signal: session.signal }),
     )
   // Between the deletion and the creation, only this process has the service's definition.
   const client = uninterrupted(session)
-  await withStopTimeout(client, pods, options.timeout, () => deleteObject(client, JOBS, workload))
+  await withStopTimeout(client, pods, options.timeout, () => deleteByUid(client, JOBS, workload))
   await deleteJob(client, workload, options.timeout)
-  await createObject(client, JOBS, change.object)
+  await createObject(client.api, JOBS, change.object, { signal: client.signal })
 }

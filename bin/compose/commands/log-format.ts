@@ -1,5 +1,4 @@
 /** Formats log lines as Compose does: `web-1  | message`. */
-import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { colours } from '../../cli/journal/journal-source.ts'
@@ -17,7 +16,7 @@ export interface LogFormatOptions {
 
 export interface LogFormat {
   /** Call it for each change of a pod. A new one gets the lowest number that no active replica has. */
-  addPod(pod: ApiObject): void
+  addPod(pod: Pod): void
   render(line: JournalLine): string
 }
 
@@ -42,7 +41,7 @@ export function createLogFormat(
     addPod: (pod) => {
       const { name } = pod.metadata
       if (!labels.has(name)) labels.set(name, findFreeLabel(serviceName(pod)))
-      if (isActive(pod as Pod)) activePods.add(name)
+      if (isActive(pod)) activePods.add(name)
       else activePods.delete(name)
     },
     render: (line) => {

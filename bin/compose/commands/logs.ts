@@ -4,11 +4,11 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { ONE_OFF_LABEL, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { childController } from '../../../lib/async/abort.ts'
-import { PODS } from '../../../lib/client/resources.ts'
+import { isOfType, PODS } from '../../../lib/client/resources.ts'
 import type { LogQuery } from '../../../lib/domain/logs/api.ts'
 import { isOnLostMachine, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { isDeletedOrAbandoned } from '../../../lib/domain/workloads/replacement.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { follow } from '../../cli/client/follow.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { type HistoryRequest, type PrintedHistory, printHistory } from '../../cli/journal/history.ts'
 import { parseLineCount } from '../../cli/journal/journal.ts'
@@ -39,7 +39,8 @@ export interface LogsOptions extends ProjectFlags, FilterFlags, LogFormatOptions
   readonly index?: number
 }
 
-const END_POLL_MS = 2_000
+/** Each check lists the whole project, and the command may run for days. */
+const END_CHECK_INTERVAL_MS = 2_000
 const HISTORY_HINT = 'add --since 7d to include removed containers'
 
 export async function logs(session: Session, names: readonly string[], options: LogsOptions): Promise<void> {
@@ -63,11 +64,12 @@ export async function logs(session: Session, names: readonly string[], options: 
     if (shown.length > 0) await report.line(shown.map(format.render).join('\n'))
   }
   const listing = await listMembers(session, selection)
-  const replaced = listReplacedOnLostMachines(listing.items as readonly Pod[])
+  const pods = listing.items.filter(isPod)
+  const replaced = listReplacedOnLostMachines(pods)
   for (const { metadata, spec } of replaced)
     report.note(`the log of the replaced pod ${metadata.name} is omitted, because ${spec.nodeName} is not ready`)
-  const sources = listing.items
-    .filter((pod) => hasLog(pod) && !replaced.includes(pod as Pod))
+  const sources = pods
+    .filter((pod) => hasLog(pod) && !replaced.includes(pod))
     .flatMap((pod) => sourcesOf(pod, subjects))
     .map((source) => ({ ...source, notBeforeUs: filter.notBeforeUs }))
   const onNotice = (text: string): void => report.note(`-- ${text} --`)
@@ -85,9 +87,13 @@ export async function logs(session: Session, names: readonly string[], options: 
   } else if (!isWhole) throw new ProjectError('some logs are missing from this output')
 }
 
-/** A deleted pod outlasts its container for a moment. */
-function hasLog(pod: ApiObject): boolean {
-  return !pod.metadata.deletionTimestamp || !isTerminal(pod as Pod)
+function isPod(object: ApiObject): object is Pod {
+  return isOfType(object, PODS)
+}
+
+/** Whether the pod's container still exists. A deleted pod outlasts it for a moment. */
+function hasLog(pod: Pod): boolean {
+  return !pod.metadata.deletionTimestamp || !isTerminal(pod)
 }
 
 /** The evicted pods that remain until their machine returns, and whose service has another pod. */
@@ -128,11 +134,11 @@ function selectLogs(
   project: DeployedProject,
   names: readonly string[],
   index: number | undefined,
-  onPod: (pod: ApiObject) => void,
+  onPod: (pod: Pod) => void,
 ): Members {
   const replicas = filterByName(project.services, names).flatMap((service) => selectContainers(service, index))
   const matches = (pod: ApiObject): boolean => {
-    onPod(pod)
+    if (isPod(pod)) onPod(pod)
     if (index) return replicas.some(({ name }) => name === pod.metadata.name)
     return !pod.metadata.labels?.[ONE_OFF_LABEL] && (names.length === 0 || names.includes(serviceName(pod) ?? ''))
   }
@@ -152,12 +158,18 @@ async function followUntil(
   const { api, signal } = session
   const { subjects, onNotice } = request
   const following = childController(signal)
-  const watchForEnd = async (): Promise<void> => {
-    // `followLogs` reports a lost connection.
-    while (await sleep(systemClock, END_POLL_MS, following.signal))
-      if (await isOver().catch(() => false)) following.abort()
-  }
-  const watching = watchForEnd()
+  const stopFollowing = (): void => following.abort()
+  const watching = follow(
+    { ...session, signal: following.signal },
+    {
+      subject: 'the containers',
+      initial: false,
+      // `followLogs` reports a lost connection.
+      read: () => isOver().catch(() => false),
+      check: (haveEnded) => haveEnded || undefined,
+      minIntervalMs: END_CHECK_INTERVAL_MS,
+    },
+  ).then(stopFollowing, stopFollowing)
   const cursors = new Map(request.sources.map(({ container, cursor }) => [container?.pod, cursor]))
   try {
     for await (const batch of followLogs(api, { ...request, signal: following.signal })) {
@@ -165,7 +177,7 @@ async function followUntil(
       await print(batch)
     }
   } finally {
-    following.abort()
+    stopFollowing()
     await watching
   }
   if (signal.aborted) return
@@ -174,7 +186,7 @@ async function followUntil(
   const listings = await Promise.all(subjects.selections.map((selection) => listMembers(session, selection)))
   const notBeforeUs = request.sources[0]?.notBeforeUs ?? 0
   const sources = listings
-    .flatMap(({ items }) => items.filter(hasLog).flatMap((pod) => sourcesOf(pod, subjects)))
+    .flatMap(({ items }) => items.filter((pod) => isPod(pod) && hasLog(pod)).flatMap((pod) => sourcesOf(pod, subjects)))
     .map((source): Source => ({ ...source, notBeforeUs, cursor: cursors.get(source.container?.pod) }))
   await printStoredLines({ api, sources, lines: undefined, signal, onNotice, isStrict: false }, print)
 }

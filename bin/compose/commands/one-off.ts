@@ -3,12 +3,11 @@ import { basename } from 'node:path'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { ONE_OFF_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { OWN_NAMES, RESTART_POLICY, START_ON_ATTACH } from '../../../crds/kubernetes/docker-annotations.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
+import { type Labels, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
 import { CONFIG_HASH } from '../deploy/config-hash.ts'
 import type { ServicePlan } from '../deploy/plan.ts'
-import { podTemplate, serviceName } from '../deploy/state.ts'
+import { podAnnotations, podLabels, podSpec } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
 import type { ComposeMount, ComposeProject, ComposeService } from '../schema.ts'
 
@@ -126,7 +125,7 @@ export function buildOneOff(service: ServicePlan, settings: OneOffSettings): One
   const workload = service.workload.object
   const objects = service.resources.map(({ object }) => object)
   const { name, isKept } = settings
-  const metadata = { ...workload.metadata, name, labels: toOneOffLabels(workload), annotations: {} }
+  const metadata = { ...workload.metadata, name, labels: toOneOffLabels(workload.metadata.labels), annotations: {} }
   const secrets = objects.filter(({ kind }) => kind === 'Secret')
   const secretNames = new Map(secrets.map((secret, at) => [secret.metadata.name, `${name}-${at + 1}`]))
   // A Secret's name contains a digest, so no other value equals it.
@@ -136,7 +135,7 @@ export function buildOneOff(service: ServicePlan, settings: OneOffSettings): One
     suspend: true,
     backoffLimit: 0,
     ttlSecondsAfterFinished: isKept ? KEPT_SECONDS : LEFTOVER_SECONDS,
-    template: renameSecrets(toOneOffTemplate(podTemplate(workload) as Pod, settings)),
+    template: renameSecrets(toOneOffTemplate(workload, settings)),
   }
   const podSelector = { matchLabels: { 'batch.kubernetes.io/job-name': name } }
   return {
@@ -157,21 +156,22 @@ function isEgressPolicy(object: ApiObject): boolean {
 }
 
 /** Without the service's label, no Service or workload selects the pod. */
-function toOneOffLabels(object: ApiObject): Record<string, string> {
-  const { [SERVICE_LABEL]: _service, ...labels } = object.metadata.labels ?? {}
-  return { ...labels, [ONE_OFF_LABEL]: serviceName(object) ?? '' }
+function toOneOffLabels(serviceLabels: Labels = {}): Record<string, string> {
+  const { [SERVICE_LABEL]: service = '', ...labels } = serviceLabels
+  return { ...labels, [ONE_OFF_LABEL]: service }
 }
 
-function toOneOffTemplate(template: Pod, { streams }: OneOffSettings): object {
+function toOneOffTemplate(workload: ApiObject, { streams }: OneOffSettings): object {
   // In `run db psql -h db`, the name must lead to the service.
   const {
     [OWN_NAMES]: _ownNames,
     [RESTART_POLICY]: _policy,
     [CONFIG_HASH]: _hash,
     ...annotations
-  } = template.metadata.annotations ?? {}
+  } = podAnnotations(workload)
+  const spec = podSpec(workload)
   const { stdin = false, tty = false } = streams ?? {}
-  const containers = template.spec.containers.map(({ ports: _ports, ...container }) => ({
+  const containers = spec.containers.map(({ ports: _ports, ...container }) => ({
     ...container,
     stdin,
     stdinOnce: stdin,
@@ -179,9 +179,9 @@ function toOneOffTemplate(template: Pod, { streams }: OneOffSettings): object {
   }))
   return {
     metadata: {
-      labels: toOneOffLabels(template),
+      labels: toOneOffLabels(podLabels(workload)),
       annotations: { ...annotations, ...(streams && { [START_ON_ATTACH]: 'true' }) },
     },
-    spec: { ...template.spec, containers, restartPolicy: 'Never' },
+    spec: { ...spec, containers, restartPolicy: 'Never' },
   }
 }

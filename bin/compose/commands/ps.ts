@@ -4,7 +4,7 @@ import { SERVICES } from '../../../lib/client/resources.ts'
 import { listObjects } from '../../cli/client/objects.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { tablePrinter } from '../../cli/terminal/table.ts'
-import { podTemplate, serviceName } from '../deploy/state.ts'
+import { podSpec, serviceName } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
 import { createReporter } from '../report.ts'
 import type { ServiceContainer } from '../service-state.ts'
@@ -67,7 +67,7 @@ export async function ps(session: Session, names: readonly string[], options: Ps
   if (project.services.length === 0) report.note(describeUndeployed(project))
   const services = project.services.length > 0 ? selectServices(project, names) : []
   const oneOffs = options.all ? filterByName(project.oneOffs, names) : []
-  const rows = [...services, ...oneOffs].flatMap((service) => toRows(project, service, items as Service[]))
+  const rows = [...services, ...oneOffs].flatMap((service) => toRows(project, service, items))
   for (const line of render(rows.filter(isListed), options)) await report.line(line)
 }
 
@@ -85,7 +85,7 @@ function toRows(project: DeployedProject, service: DeployedService, published: r
   const isOneOff = project.oneOffs.includes(service)
   const ports = published.filter((each) => !isOneOff && serviceName(each) === name).flatMap(listPublishedPorts)
   return containers.map((container, at) => {
-    const { spec } = container.pod ?? (podTemplate(workload) as Pod)
+    const spec = container.pod?.spec ?? podSpec(workload)
     const publishers = container.state === 'running' ? [...ports, ...listHostPorts(spec)] : []
     return {
       ID: container.name,

@@ -3,22 +3,21 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { childController } from '../../../lib/async/abort.ts'
-import { waitFor } from '../../../lib/async/wait-for.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { ConnectionLostError } from '../../../lib/client/exec.ts'
 import { JOBS, NETWORK_POLICIES, objectPath, PODS, SECRETS } from '../../../lib/client/resources.ts'
 import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { listObjects } from '../../cli/client/objects.ts'
+import { follow } from '../../cli/client/follow.ts'
+import { createObject, listObjects, patchObject } from '../../cli/client/objects.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { connectStreams, type StreamOptions } from '../../cli/machines/exec.ts'
 import { DEFAULT_TIMEOUT_MS } from '../../cli/objects/atomic/apply-and-wait.ts'
 import { deadlineAfter } from '../../cli/workloads/wait.ts'
-import { podTemplate } from '../deploy/state.ts'
+import { podAnnotations, podLabels, podSpec } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
 import type { Reporter } from '../report.ts'
-import { createObject, DRY_RUN, deleteJob, patchObject, uninterrupted } from '../writes.ts'
+import { deleteJob, SILENT_DRY_RUN, uninterrupted } from '../writes.ts'
 import { describeWait, findStartFailure, toProgramExitCode } from './container-status.ts'
 import type { OneOff } from './one-off.ts'
 
@@ -30,7 +29,6 @@ interface Context {
   keepsRunning: boolean
 }
 
-const POLL_MS = 100
 /** A new Secret or volume delays a start for a moment, which is not worth a message. */
 const QUIET_MS = 3_000
 const STATUS_TIMEOUT_MS = 60_000
@@ -61,12 +59,13 @@ export async function runOneOff(
 }
 
 async function createJob(session: Session, job: ApiObject): Promise<ApiObject> {
+  const { api, signal } = session
   const { name } = job.metadata
-  const { metadata, spec } = podTemplate(job) as Pod
   // A quota or a security level would otherwise refuse the pod only to the Job's controller.
-  const pod = { apiVersion: 'v1', kind: PODS.kind, metadata: { ...job.metadata, ...metadata }, spec }
-  await createObject(session, PODS, pod, DRY_RUN)
-  return await createObject(uninterrupted(session), JOBS, job).catch((error: unknown) => {
+  const metadata = { ...job.metadata, labels: podLabels(job), annotations: podAnnotations(job) }
+  await createObject(api, PODS, { metadata, spec: podSpec(job) }, { ...SILENT_DRY_RUN, signal })
+  // Ctrl-C must not abort this request, because only its response identifies the Job to delete.
+  return await createObject(api, JOBS, job).catch((error: unknown) => {
     throw isApiError(error, 409)
       ? new ProjectError(`the name ${name} is in use; choose another one, or run "${deleteCommand(job)}"`)
       : error
@@ -74,14 +73,15 @@ async function createJob(session: Session, job: ApiObject): Promise<ApiObject> {
 }
 
 async function startJob({ session, job }: Context, { secrets, policies }: OneOff): Promise<void> {
-  const { name, uid = '' } = job.metadata
+  const { api, signal } = session
+  const { name, namespace, uid = '' } = job.metadata
   const ownerReferences = [{ apiVersion: job.apiVersion, kind: job.kind, name, uid, blockOwnerDeletion: true }]
   const withOwner = (object: ApiObject): ApiObject => ({ ...object, metadata: { ...object.metadata, ownerReferences } })
   await Promise.all([
-    ...secrets.map((secret) => createObject(session, SECRETS, withOwner(secret))),
-    ...policies.map((policy) => createObject(session, NETWORK_POLICIES, withOwner(policy))),
+    ...secrets.map((secret) => createObject(api, SECRETS, withOwner(secret), { signal })),
+    ...policies.map((policy) => createObject(api, NETWORK_POLICIES, withOwner(policy), { signal })),
   ])
-  await patchObject(session, JOBS, job, { spec: { suspend: false } })
+  await patchObject(api, JOBS, name, { namespace, body: { spec: { suspend: false } }, signal })
 }
 
 async function attachToJob(context: Context, streams: StreamOptions): Promise<number> {
@@ -119,15 +119,15 @@ async function attachToJob(context: Context, streams: StreamOptions): Promise<nu
   }
 }
 
-/** Many programs also exit with 0 when a drain, an eviction or a shutdown stops them. */
+/** Rejects if a drain, an eviction or a shutdown stopped the command, because many programs then exit with 0 too. */
 async function confirmSuccess(context: Context): Promise<void> {
-  const readEnded = async () => {
-    const pod = await readPod(context)
-    return pod && isActive(pod) ? undefined : { pod }
-  }
-  const { signal } = context.session
-  const options = { what: "reading the container's result", timeoutMs: STATUS_TIMEOUT_MS, everyMs: POLL_MS, signal }
-  const { pod } = await waitFor(readEnded, options)
+  const pod = await follow<Pod, Pod | undefined>(context.session, {
+    subject: "the container's result",
+    read: () => readPod(context),
+    check: (latest) => (isActive(latest) ? undefined : latest),
+    onDeleted: () => undefined,
+    timeoutMs: STATUS_TIMEOUT_MS,
+  })
   if (phaseOf(pod) !== 'Succeeded') throw new ProjectError(describeStop(pod?.status?.message))
 }
 
@@ -153,29 +153,33 @@ function phaseOf(pod: Pod | undefined): string | undefined {
 async function readPod({ session: { api, signal }, job: { metadata } }: Context): Promise<Pod | undefined> {
   const labelSelector = `batch.kubernetes.io/controller-uid=${metadata.uid}`
   const { items } = await listObjects(api, PODS, { namespace: metadata.namespace, labelSelector, signal })
-  return items[0] as Pod | undefined
+  return items[0]
 }
 
 /** Rejects if the container cannot start. */
 async function awaitPod(context: Context, isReached: (pod: Pod) => boolean): Promise<Pod> {
-  const { session, report } = context
   const quietUntilMs = deadlineAfter(QUIET_MS)
-  const untilMs = deadlineAfter(DEFAULT_TIMEOUT_MS)
-  let shown: string | undefined
-  for (;;) {
-    const pod = await readPod(context)
-    const failure = pod && findStartFailure(pod)
-    if (failure) throw new ProjectError(`the container did not start: ${failure}`)
-    if (pod && isReached(pod)) return pod
-    if (pod && !isActive(pod))
-      throw new ProjectError(`the container did not start: ${pod.status?.message ?? 'it was deleted'}`)
-    if (performance.now() >= untilMs) throw new ProjectError(`the container did not start: ${shown ?? 'timed out'}`)
-    const reason = pod && performance.now() >= quietUntilMs ? describeWait(pod) : undefined
-    if (reason && reason !== shown) report.note(`  waiting for the container to start: ${reason}`)
-    shown = reason
-    await sleep(systemClock, POLL_MS, session.signal)
-    session.signal.throwIfAborted()
+  const fail = (reason: string): never => {
+    throw new ProjectError(`the container did not start: ${reason}`)
   }
+  return await follow(context.session, {
+    subject: 'the container',
+    // A missing pod is not a deletion, because the Job's controller may not have created it yet.
+    read: async () => ({ pod: await readPod(context) }),
+    check: ({ pod }) => {
+      if (pod === undefined) return undefined
+      const failure = findStartFailure(pod)
+      if (failure) return fail(failure)
+      if (isReached(pod)) return pod
+      return isActive(pod) ? undefined : fail(pod.status?.message ?? 'it was deleted')
+    },
+    describe: ({ pod }) => {
+      const reason = pod && performance.now() >= quietUntilMs ? describeWait(pod) : undefined
+      return reason && `  waiting for the container to start: ${reason}`
+    },
+    timeoutMs: DEFAULT_TIMEOUT_MS,
+    onTimeout: ({ pod }) => fail((pod && describeWait(pod)) ?? 'timed out'),
+  })
 }
 
 /** Never rejects, so that the command's own result is kept. */

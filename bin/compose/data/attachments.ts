@@ -1,9 +1,11 @@
 /** Reads from a workload where its container finds which files. Pure. */
+
 import { posix } from 'node:path'
 import * as z from 'zod'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Deployment, Pod } from '../../../crds/kubernetes/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isWithin } from '../../../lib/domain/compose/names.ts'
+import { podSpec } from '../deploy/state.ts'
 import { isMachineSpecific } from '../mapping/mounts.ts'
 import { hasOnlyPlaceholders } from '../mapping/placeholders.ts'
 import { MACHINE_LABEL } from '../mapping/placement.ts'
@@ -32,7 +34,7 @@ type Volume = NonNullable<Pod['spec']['volumes']>[number]
 const RUNTIME_PATHS = ['/dev', '/proc', '/sys', '/run', '/var/run']
 
 export function listAttachments(workload: ApiObject): Attachment[] {
-  const { containers = [], volumes = [], nodeSelector } = (workload as Deployment).spec.template.spec ?? {}
+  const { containers, volumes = [], nodeSelector } = podSpec(workload)
   const mounts = containers[0]?.volumeMounts ?? []
   return mounts.map(({ name, mountPath: target, subPath = '', readOnly: isReadOnly = false }) => {
     const volume = volumes.find((each) => each.name === name) ?? { name }

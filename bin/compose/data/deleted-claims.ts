@@ -21,7 +21,7 @@ export function checkRecreatedClaims(
   { state, shared }: ProjectPlan,
   confirmed: ReadonlySet<string | undefined>,
 ): string[] {
-  const existing = new Set(objectsOf<ApiObject>(state, CLAIMS).map(objectKey))
+  const existing = new Set(objectsOf(state, CLAIMS).map(objectKey))
   const created = shared.filter(({ object }) => object.kind === CLAIMS.kind && !existing.has(objectKey(object)))
   const createdNames = new Set(created.map(({ object }) => object.metadata.name))
   const deployed = state.own.filter(isServiceWorkload).map(({ object }) => object)
@@ -35,7 +35,7 @@ export function checkRecreatedClaims(
 
 /** Undefined if the claim exists and is not being deleted. */
 export function describeDeletion(workload: ApiObject, claimName: string, state: ProjectState): string | undefined {
-  const claim = objectsOf<ApiObject>(state, CLAIMS).find(({ metadata }) => metadata.name === claimName)
+  const claim = objectsOf(state, CLAIMS).find(({ metadata }) => metadata.name === claimName)
   const subject = `service ${serviceName(workload)}: the volume pvc/${claimName}`
   const key = `pvc/${state.namespace}/${claimName}`
   const revert = `"flotilla volume revert ${key}"`

@@ -1,7 +1,6 @@
 /** Reports the data that the machines keep after a project's services and claims have been deleted. */
 
-import type { PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
-import { CLAIMS } from '../../../lib/client/resources.ts'
+import { CLAIMS, isOfType } from '../../../lib/client/resources.ts'
 import {
   type Copy,
   expiryTime,
@@ -22,7 +21,7 @@ const REPORT_WAIT_MS = 5_000
 
 /** One note for each volume. A machine erases a volume without files, or with scratch data, at once. */
 export async function reportKeptData(session: Session, namespace: string, deleted: readonly Listed[]): Promise<void> {
-  const claims = deleted.filter(({ type }) => type === CLAIMS).map(({ object }) => object as PersistentVolumeClaim)
+  const claims = deleted.map(({ object }) => object).filter((object) => isOfType(object, CLAIMS))
   const volumeNames = claims.flatMap(({ spec }) => spec.volumeName ?? [])
   if (volumeNames.length === 0 || !(await hasFeature(session, 'DataCopies'))) return
   const selectOwn = (copies: readonly Copy[]): Copy[] =>

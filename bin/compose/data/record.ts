@@ -4,8 +4,9 @@ import * as z from 'zod'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { CLAIMS, CONFIG_MAPS, collectionPath, objectPath } from '../../../lib/client/resources.ts'
+import { CLAIMS, CONFIG_MAPS } from '../../../lib/client/resources.ts'
 import { PROJECT_LABEL } from '../../../lib/domain/compose/names.ts'
+import { createObject, deleteObject, updateObject } from '../../cli/client/objects.ts'
 import type { Client } from '../../cli/workloads/members.ts'
 import type { Deletion } from '../deploy/deletion.ts'
 import { annotateInputs, readInputs } from '../deploy/input-record.ts'
@@ -67,13 +68,13 @@ async function writeRecord({ api, signal }: Client, state: ProjectState, service
   const { namespace, mountRecord } = state
   const annotations = { ...annotateSetVariables(state, [...services.keys()]), ...annotateInputs(readInputs(state)) }
   const metadata = { name: MOUNT_RECORD, namespace, labels: { [PROJECT_LABEL]: state.label }, annotations }
-  const path = objectPath(CONFIG_MAPS, MOUNT_RECORD, namespace)
   if (services.size === 0) {
-    if (mountRecord) await api.request('DELETE', path, { signal }).catch(ignoreApiError(404))
+    if (mountRecord)
+      await deleteObject(api, CONFIG_MAPS, MOUNT_RECORD, { namespace, signal }).catch(ignoreApiError(404))
     return
   }
   const data = Object.fromEntries([...services].map(([service, mounts]) => [service, JSON.stringify(mounts)]))
-  const body = { apiVersion: 'v1', kind: CONFIG_MAPS.kind, metadata, data }
-  if (mountRecord) await api.request('PUT', path, { body, signal })
-  else await api.request('POST', collectionPath(CONFIG_MAPS, namespace), { body, signal })
+  const record = { apiVersion: 'v1', kind: CONFIG_MAPS.kind, metadata, data }
+  if (mountRecord) await updateObject(api, CONFIG_MAPS, record, { signal })
+  else await createObject(api, CONFIG_MAPS, record, { signal })
 }

@@ -55,11 +55,11 @@ async function isNamedByDirectory({ name, directory, files }: ComposeProject): P
 async function readCandidates(client: Client, planned: ProjectAttachments): Promise<ProjectState[]> {
   const { api, signal } = client
   const labelSelector = `${PROJECT_LABEL},${SERVICE_LABEL} in (${[...planned.keys()].join(',')})`
-  const lists = await Promise.all([
+  const [writers, records] = await Promise.all([
     listObjects(api, STATEFUL_SETS, { labelSelector, signal }),
     listObjects(api, CONFIG_MAPS, { fieldSelector: fieldEquals('metadata.name', MOUNT_RECORD), signal }),
   ])
-  const names = lists.flatMap(({ items }) => items).flatMap(({ metadata }) => metadata.labels?.[PROJECT_LABEL] ?? [])
+  const names = [...writers.items, ...records.items].flatMap(({ metadata }) => metadata.labels?.[PROJECT_LABEL] ?? [])
   return await Promise.all([...new Set(names)].map((name) => readProjectState(client, name)))
 }
 

@@ -1,10 +1,12 @@
 /** Guards the data that services have in a `VOLUME` outside their volumes, which no comparison of mounts reveals. */
+
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Deployment, Pod } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { PODS } from '../../../lib/client/resources.ts'
-import { DIAGNOSIS_PATH, type FleetReport } from '../../../lib/domain/diagnosis/report.ts'
+import { specOf } from '../../../lib/domain/history/content.ts'
 import { findUnmountedData, UNMOUNTED_IMAGE_VOLUME } from '../../../lib/domain/workloads/container-files.ts'
+import { callRoute } from '../../cli/client/objects.ts'
+import { FLEET_REPORT } from '../../cli/client/routes.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { isServiceWorkload, objectsOf, type ProjectState, serviceName } from '../deploy/state.ts'
 import { listServicePods } from '../service-state.ts'
@@ -17,14 +19,12 @@ export type UnmountedData = ReadonlyMap<string, string>
 /** A stopped service has no pod to report its data, so the diagnosis is read if there is one. */
 export async function readUnmountedData({ api, signal }: Session, state: ProjectState): Promise<UnmountedData> {
   const workloads = state.own.filter(isServiceWorkload).map(({ object }) => object)
-  const hasStopped = workloads.some((workload) => (workload as Deployment).spec.replicas === 0)
-  const response = hasStopped
-    ? await api.request('GET', DIAGNOSIS_PATH, { signal }).catch(ignoreApiError(403, 404))
-    : undefined
-  const problems = (response?.value as FleetReport | undefined)?.problems ?? []
+  const hasStopped = workloads.some((workload) => specOf(workload).replicas === 0)
+  const report = hasStopped ? await callRoute(api, FLEET_REPORT, { signal }).catch(ignoreApiError(403, 404)) : undefined
+  const problems = report?.problems ?? []
   const findMachine = (workload: ApiObject): string | undefined => {
     const { name, namespace } = workload.metadata
-    const pod = listServicePods(workload, objectsOf<Pod>(state, PODS)).find(findUnmountedData)
+    const pod = listServicePods(workload, objectsOf(state, PODS)).find(findUnmountedData)
     const problem = problems.find(
       ({ object, cause }) =>
         cause.reason === UNMOUNTED_IMAGE_VOLUME && object.namespace === namespace && object.name === name,

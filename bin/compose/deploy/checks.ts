@@ -1,6 +1,6 @@
 /** Checks a plan against the state of its namespace. Each problem is a message with a remedy. Pure. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { isFinished, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { isFinished } from '../../../crds/machine/volume-transfer.ts'
 import { CLAIMS, TRANSFERS } from '../../../lib/client/resources.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { listWritableClaims } from '../../../lib/domain/workloads/writable-claims.ts'
@@ -34,13 +34,13 @@ function checkNames({ state, manifests }: ProjectPlan): string[] {
 function checkClaims({ workload: { object } }: ServicePlan, { state }: ProjectPlan): string[] {
   const transfers = describeTransfers(object, state)
   if (transfers.length > 0) return transfers
-  const existing = new Set(objectsOf<ApiObject>(state, CLAIMS).map(({ metadata }) => metadata.name))
+  const existing = new Set(objectsOf(state, CLAIMS).map(({ metadata }) => metadata.name))
   const mounted = podSources(podTemplate(object).spec).claims.filter((name) => existing.has(name))
   return mounted.flatMap((name) => describeDeletion(object, name, state) ?? [])
 }
 
 export function describeTransfers(workload: ApiObject, state: ProjectState): string[] {
-  const transfers = objectsOf<VolumeTransfer>(state, TRANSFERS)
+  const transfers = objectsOf(state, TRANSFERS)
   return podSources(podTemplate(workload).spec).claims.flatMap((claimName) => {
     const transfer = transfers.find((each) => each.spec.claimName === claimName && !isFinished(each))
     if (transfer === undefined) return []

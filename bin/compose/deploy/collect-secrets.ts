@@ -6,7 +6,7 @@ import { PODS, REPLICA_SETS, SECRETS, WORKLOAD_TYPES } from '../../../lib/client
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { listObjects } from '../../cli/client/objects.ts'
 import { isHistory } from '../revisions/store.ts'
-import { deleteObject } from '../writes.ts'
+import { deleteByUid } from '../writes.ts'
 import type { Operation } from './operation.ts'
 import type { ProjectPlan } from './plan.ts'
 import { objectKey } from './state.ts'
@@ -42,7 +42,7 @@ export async function collectSecrets(
   const replaced = [...changes, ...deletions].flatMap(({ before }) => before ?? [])
   const used = new Set([...lists.flatMap(({ items }) => items), ...replaced, ...retained].flatMap(listSecretNames))
   for (const { type, name, object } of superseded.filter((secret) => !used.has(secret.name))) {
-    await deleteObject(session, type, object, {})
+    await deleteByUid(session, type, object, {})
     await report.outcome({ type, name, outcome: 'deleted' })
   }
 }

@@ -45,7 +45,9 @@ export async function executePlan(operation: Operation, reviewed: ReviewedPlan):
   const pinsToRevert = options.atomic ? await readPins(transaction.session, namespace) : []
   try {
     await images.record()
-    await rollOutAndRecord(operation, reviewed)
+    await establishBaseline(operation, reviewed)
+    const history = await rollOut(operation, reviewed)
+    if (reviewed.isChanging) await cleanUp(operation, reviewed, history)
   } catch (failure) {
     await revertPins(transaction.writeSession, namespace, pinsToRevert).catch((error: unknown) =>
       report.warn(`the images' digests were not reverted: ${errorMessage(error)}`),
@@ -56,21 +58,25 @@ export async function executePlan(operation: Operation, reviewed: ReviewedPlan):
   return plan.manifests
 }
 
-async function rollOutAndRecord(operation: Operation, prepared: Prepared): Promise<void> {
-  const { transaction, options, report } = operation
-  const { plan, isChanging } = prepared
-  const isWaiting = options.wait || options.atomic
+/** Completes the dry run, and records what is healthy before the first write if the command waits for the result. */
+async function establishBaseline({ transaction, options }: Operation, { plan, isChanging }: Prepared): Promise<void> {
   // Only for a caller who could not check the objects without creating the namespace.
   await dryRunAll(transaction, plan.manifests)
-  if (isWaiting && isChanging) {
-    // Only --atomic answers for other projects, which can fail for reasons of their own.
-    const scope = options.atomic ? undefined : plan.state.namespace
-    const [regressions] = await Promise.all([
-      trackRegressions(transaction.writeSession, transaction.changes, scope),
-      plan.state.isNamespaceMissing ? undefined : recordBaseline(transaction, listDeletions(plan).map(toDeletion)),
-    ])
-    transaction.baseline = { ...transaction.baseline, regressions }
-  }
+  const isWaiting = options.wait || options.atomic
+  if (!isWaiting || !isChanging) return
+  // Only --atomic answers for other projects, which can fail for reasons of their own.
+  const scope = options.atomic ? undefined : plan.state.namespace
+  const [regressions] = await Promise.all([
+    trackRegressions(transaction.writeSession, transaction.changes, scope),
+    plan.state.isNamespaceMissing ? undefined : recordBaseline(transaction, listDeletions(plan).map(toDeletion)),
+  ])
+  transaction.baseline = { ...transaction.baseline, regressions }
+}
+
+/** Writes the plan and confirms the result. Records the start and a failure, and returns the history of a success. */
+async function rollOut(operation: Operation, prepared: Prepared): Promise<History> {
+  const { transaction, options, report } = operation
+  const { plan, isChanging } = prepared
   await skipUnchanged(operation, prepared)
 
   const history = planHistory(readHistory(plan.state), plan, new Date(), prepared.restored)
@@ -80,21 +86,24 @@ async function rollOutAndRecord(operation: Operation, prepared: Prepared): Promi
   try {
     const untilMs = await rollOutProject(operation, plan)
     const stableMs = options.atomic ? stablePeriodMs(transaction) : 0
-    if (isWaiting) await confirmHealth(transaction, untilMs, stableMs)
+    if (options.wait || options.atomic) await confirmHealth(transaction, untilMs, stableMs)
   } catch (failure) {
     if (history.afterFailure) await recordFailure(operation, prepared, history.afterFailure)
     throw failure
   }
-  if (!isChanging) return
+  return history.after
+}
 
-  // The apply has succeeded, and must not be reverted because of what follows.
+/** Records a successful apply, and deletes what it has superseded. Only warns, because a failure would revert it. */
+async function cleanUp(operation: Operation, { plan }: Prepared, history: History): Promise<void> {
+  const { transaction, report } = operation
   await forgetAppliedMounts(transaction.session, plan).catch((error: unknown) =>
     report.warn(`the record of the previous mounts was not deleted: ${errorMessage(error)}`),
   )
-  await writeHistory(transaction.writeSession, plan.state, history.after).catch((error: unknown) =>
+  await writeHistory(transaction.writeSession, plan.state, history).catch((error: unknown) =>
     report.warn(describeUnrecorded(error)),
   )
-  await collectSecrets(operation, plan, listRetainedObjects(history.after)).catch((error: unknown) =>
+  await collectSecrets(operation, plan, listRetainedObjects(history)).catch((error: unknown) =>
     report.warn(`superseded Secrets were not deleted: ${errorMessage(error)}`),
   )
 }

@@ -1,6 +1,5 @@
 /** Finds the running services whose containers a plan stops, and how long that may take. Pure. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { equalsIgnoringNulls } from '../../../lib/encoding/json.ts'
@@ -17,7 +16,7 @@ export interface Interruptions {
 /** Compares the templates of the dry run, which also show the changes that no edit of the file has caused. */
 export function listInterruptions(plan: ProjectPlan, planned: Transaction['planned']): Interruptions {
   // A container that is starting or stopping belongs to a service that may be up again before the plan is written.
-  const pods = objectsOf<Pod>(plan.state, PODS).filter((pod) => !isTerminal(pod))
+  const pods = objectsOf(plan.state, PODS).filter((pod) => !isTerminal(pod))
   const isRunning = (workload: ApiObject): boolean => listServicePods(workload, pods).length > 0
   const restarts = ({ workload, replaced }: ServicePlan): boolean => {
     const change = planned.get(workload)
@@ -36,7 +35,7 @@ export function estimateExtraTimeMs(plan: ProjectPlan, planned: Transaction['pla
   const changes = plan.services.flatMap(({ workload }) => planned.get(workload) ?? [])
   const updated = changes.filter((change) => !isUnchanged(change)).flatMap(({ before }) => before ?? [])
   const deleted = listDeletions(plan).map(({ object }) => object)
-  const pods = objectsOf<Pod>(plan.state, PODS)
+  const pods = objectsOf(plan.state, PODS)
   const stopping = new Set([...updated, ...deleted].flatMap((workload) => listServicePods(workload, pods)))
   const stopSeconds = [...stopping].reduce((sum, { spec }) => sum + (spec.terminationGracePeriodSeconds ?? 0), 0)
   return stopSeconds * 1_000 + Math.max(0, ...plan.services.map(({ limits }) => limits.extraTimeMs ?? 0))

@@ -4,7 +4,14 @@ import { EventEmitter, once } from 'node:events'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { EndpointSlice, Pod } from '../../../crds/kubernetes/index.ts'
 import { childController } from '../../../lib/async/abort.ts'
-import { ENDPOINT_SLICES, JOBS, PODS, type ResourceType } from '../../../lib/client/resources.ts'
+import {
+  ENDPOINT_SLICES,
+  isOfType,
+  JOBS,
+  type ObjectOfType,
+  PODS,
+  type ResourceType,
+} from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { listObjects } from '../../cli/client/objects.ts'
 import { retryTransient } from '../../cli/client/retry.ts'
@@ -31,7 +38,7 @@ export function watchNamespace({ api, signal }: Session, report: Reporter, names
   const caches = new Map<ResourceType, Map<string, ApiObject>>()
   let failure: unknown
 
-  const follow = async (type: ResourceType, cache: Map<string, ApiObject>): Promise<void> => {
+  const keepUpdated = async (type: ResourceType, cache: Map<string, ApiObject>): Promise<void> => {
     const relist = async (): Promise<string> => {
       const list = await retryTransient(signal, () => listObjects(api, type, { namespace, signal }))
       cache.clear()
@@ -50,21 +57,21 @@ export function watchNamespace({ api, signal }: Session, report: Reporter, names
       changes.emit('change')
     }
   }
-  const list = (type: ResourceType): ApiObject[] => {
+  const list = <R extends ResourceType>(type: R): ObjectOfType<R>[] => {
     const cache = caches.get(type) ?? new Map<string, ApiObject>()
     if (!caches.has(type)) {
       caches.set(type, cache)
-      follow(type, cache).catch((error: unknown) => {
+      keepUpdated(type, cache).catch((error: unknown) => {
         failure ??= error
         changes.emit('change')
       })
     }
-    return [...cache.values()]
+    return [...cache.values()].filter((object) => isOfType(object, type))
   }
   return {
     observe: () => {
       if (failure !== undefined) throw failure
-      return { pods: list(PODS) as Pod[], jobs: list(JOBS), slices: list(ENDPOINT_SLICES) as EndpointSlice[] }
+      return { pods: list(PODS), jobs: list(JOBS), slices: list(ENDPOINT_SLICES) }
     },
     waitForChange: async (maxMs) => {
       const wait = childController(signal)

@@ -1,6 +1,5 @@
 /** Refuses to update a Deployment after `kubectl rollout pause`, because it would keep its old containers. Pure. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
 import { isUnchanged, type Transaction } from '../../cli/objects/atomic/transaction.ts'
@@ -17,7 +16,7 @@ export function requireUnpaused(workloads: readonly ApiObject[]): void {
 
 /** The workloads that the plan changes, and those that still have pods of an earlier version. */
 export function listPendingWorkloads({ state, services }: ProjectPlan, planned: Transaction['planned']): ApiObject[] {
-  const pods = objectsOf<Pod>(state, PODS)
+  const pods = objectsOf(state, PODS)
   const isBehind = (workload: ApiObject): boolean =>
     listServicePods(workload, pods).some((pod) => !hasCurrentTemplate(pod, workload))
   const changes = services.flatMap(({ workload }) => planned.get(workload) ?? [])

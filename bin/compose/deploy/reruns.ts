@@ -1,32 +1,31 @@
 /** Decides which exited containers of an unchanged service an apply runs again. Pure. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { DATA_REPLACED_AT } from '../../../crds/machine/volume-directories.ts'
-import { transferOperation, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { transferOperation } from '../../../crds/machine/volume-transfer.ts'
 import { CLAIMS, PODS, TRANSFERS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
 import { isFailure, type ReplicaExit, startExitedPatch } from '../../../lib/domain/workloads/exits.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { isRunningJob, listServiceExits } from '../service-state.ts'
-import { isServiceWorkload, objectsOf, type ProjectState, podTemplate } from './state.ts'
+import { isServiceWorkload, objectsOf, type ProjectState, podSpec } from './state.ts'
 
 /** `compose up` repeats all of them. An apply repeats those that failed, or whose work may be missing from the data. */
 export function listReruns(deployed: ApiObject, state: ProjectState, rerunsTasks = false): ReplicaExit[] {
   const replacedMs = findDataReplacementMs(state)
   const isOutdated = ({ finishedAt = '' }: ReplicaExit): boolean => Date.parse(finishedAt) < replacedMs
-  const exits = listServiceExits(deployed, objectsOf<Pod>(state, PODS))
+  const exits = listServiceExits(deployed, objectsOf(state, PODS))
   return exits.filter((exit) => rerunsTasks || isFailure(exit) || isOutdated(exit))
 }
 
 /** When a volume that the project mounts was last restored, imported, reverted or reset; 0 if never. */
 function findDataReplacementMs(state: ProjectState): number {
-  const podSpecs = state.own.filter(isServiceWorkload).map(({ object }) => podTemplate(object).spec as Pod['spec'])
+  const podSpecs = state.own.filter(isServiceWorkload).map(({ object }) => podSpec(object))
   const mounted = new Set(podSpecs.flatMap((spec) => podSources(spec).claims))
-  const claimTimes = objectsOf<ApiObject>(state, CLAIMS)
+  const claimTimes = objectsOf(state, CLAIMS)
     .filter(({ metadata }) => mounted.has(metadata.name))
     .map(({ metadata }) => metadata.annotations?.[DATA_REPLACED_AT])
   // The controllers of release 0.4.0 do not annotate the claim.
-  const transferTimes = objectsOf<VolumeTransfer>(state, TRANSFERS)
+  const transferTimes = objectsOf(state, TRANSFERS)
     .filter(({ spec, status }) => mounted.has(spec.claimName ?? '') && status?.phase === 'Succeeded')
     .filter((transfer) => transferOperation(transfer) !== 'Move')
     .map(({ status }) => status?.phaseTime)
@@ -45,7 +44,7 @@ export function needsNewJob(
   state: ProjectState,
   { isResized, hasReruns, scalesJobs }: JobChange,
 ): boolean {
-  if (isRunningJob(job, objectsOf<Pod>(state, PODS))) return isResized && !scalesJobs
+  if (isRunningJob(job, objectsOf(state, PODS))) return isResized && !scalesJobs
   return isResized || hasReruns || specOf(job).suspend === true
 }
 

@@ -1,12 +1,11 @@
 /** Writes a checked plan: each service as soon as its dependencies allow, and independent ones concurrently. */
 
 import { controllerOf } from '../../../crds/kind/owners.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import { PROJECT_LABEL, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import { mayFailOver } from '../../../lib/domain/workloads/compose-failover.ts'
 import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { follow } from '../../cli/client/follow.ts'
 import { listObjects } from '../../cli/client/objects.ts'
 import type { Change } from '../../cli/objects/atomic/change.ts'
 import { deleteAndWait } from '../../cli/objects/atomic/deletions.ts'
@@ -36,7 +35,6 @@ interface Context extends Operation {
 
 /** How long `--wait` watches a changed service once it is up, because a bad setting often ends it seconds later. */
 const HOLD_MS = 6_000
-const POLL_MS = 200
 
 /**
  * Skips the manifests in `transaction.applied`. With `--wait` or `--atomic`, also waits until every service is up.
@@ -115,27 +113,29 @@ async function writeService(context: Context, service: ServicePlan): Promise<voi
   await applyAll(transaction, [service.workload])
 }
 
-/** A workload that was deleted in the background leaves pods that still write to the volumes. */
-async function waitForEarlierPods(
-  { transaction, report, plan, untilMs }: Context,
-  service: ServicePlan,
-): Promise<void> {
-  const { api, signal } = transaction.session
+/** Keeps two pods from writing to the same volumes: a workload that was deleted in the background leaves its pods. */
+async function waitForEarlierPods({ transaction, plan, untilMs }: Context, service: ServicePlan): Promise<void> {
+  const { session } = transaction
   const { namespace, label } = plan.state
   const labelSelector = `${PROJECT_LABEL}=${label},${SERVICE_LABEL}=${serviceName(service.workload.object)}`
-  for (let checks = 0; ; checks++) {
-    const { items } = await listObjects(api, PODS, { namespace, labelSelector, signal })
-    const earlier = (items as Pod[]).find((pod) => controllerOf(pod.metadata) && !isTerminal(pod) && !mayFailOver(pod))
-    if (earlier === undefined) return
-    const pod = `pod/${namespace}/${earlier.metadata.name}`
-    if (performance.now() >= untilMs)
+  const listEarlierPods = async (): Promise<string[]> => {
+    const { items } = await listObjects(session.api, PODS, { namespace, labelSelector, signal: session.signal })
+    return items
+      .filter((pod) => controllerOf(pod.metadata) && !isTerminal(pod) && !mayFailOver(pod))
+      .map(({ metadata }) => `pod/${namespace}/${metadata.name}`)
+  }
+  await follow(session, {
+    subject: `the earlier pods of service ${service.name}`,
+    read: listEarlierPods,
+    check: (pods) => pods.length === 0 || undefined,
+    describe: ([pod]) => `  waiting until ${pod} has stopped`,
+    timeoutMs: untilMs - performance.now(),
+    onTimeout: ([pod]) => {
       throw new ProjectError(
         `service ${service.name} was not started, because ${pod} has not stopped; run "flotilla why ${pod}"`,
       )
-    if (checks === 0) report.note(`  waiting until ${pod} has stopped`)
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
-  }
+    },
+  })
 }
 
 async function waitForDependency(context: Context, dependent: ServicePlan, dependency: ServiceDependency) {
@@ -166,8 +166,8 @@ async function waitUntilUp(context: Context): Promise<void> {
   const dependencies = plan.services.flatMap(({ dependsOn }) => dependsOn)
   const completed: DependencyCondition = 'service_completed_successfully'
   const waitUntilServiceIsUp = async ({ name }: ServicePlan): Promise<void> => {
-    const isTask = dependencies.some(({ service, condition }) => service === name && condition === completed)
-    const wait = describeWait(context, name, isTask ? completed : 'service_healthy')
+    const mustComplete = dependencies.some(({ service, condition }) => service === name && condition === completed)
+    const wait = describeWait(context, name, mustComplete ? completed : 'service_healthy')
     const holdMs = changed.has(name) || isUnsettled(wait.workload, plan) ? periodMs : 0
     const failure = await waitForService(context, watch, { ...wait, holdMs })
     if (failure !== undefined) throw await diagnose(context, `service ${name} ${failure}`, wait.workload)
@@ -177,7 +177,7 @@ async function waitUntilUp(context: Context): Promise<void> {
 
 /** Otherwise a repeated apply would accept a crash loop in one of the moments in which its container runs. */
 function isUnsettled({ after }: Change, { state }: ProjectPlan): boolean {
-  return listContainers(after, objectsOf<Pod>(state, PODS)).some((container) => {
+  return listContainers(after, objectsOf(state, PODS)).some((container) => {
     const hasRestarted = Boolean(container.pod?.status?.containerStatuses?.[0]?.restartCount)
     const isRecent = Date.now() - Date.parse(container.since ?? '') < 2 * HOLD_MS
     return container.state === 'restarting' || (hasRestarted && isRecent)

@@ -1,8 +1,8 @@
 /** Checks that the new containers of services can start, before an old one stops. The server is the judge. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { STAND_IN_NAMESPACE } from '../../../crds/kubernetes/compose-labels.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { CLAIMS, PODS } from '../../../lib/client/resources.ts'
 import { type Labels, PROJECT_LABEL, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import {
@@ -14,6 +14,7 @@ import {
 } from '../../../lib/domain/server-api/rollout-review.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import { hasFeature } from '../../cli/client/fleet-info.ts'
+import { callRoute, type Route } from '../../cli/client/objects.ts'
 import type { Transaction } from '../../cli/objects/atomic/transaction.ts'
 import type { Client } from '../../cli/workloads/members.ts'
 import { ProjectError } from '../error.ts'
@@ -91,8 +92,12 @@ async function requestReview(
   body: RolloutQuery,
 ): Promise<readonly RolloutVerdict[] | undefined> {
   if (!(await hasFeature({ api, signal }, 'RolloutReview'))) return undefined
-  const { value } = await api.request('POST', rolloutReviewPath(namespace), { body, signal })
-  return (value as RolloutReview).verdicts
+  const { verdicts } = await callRoute(api, rolloutReviewRoute(namespace), { body, signal })
+  return verdicts
+}
+
+function rolloutReviewRoute(namespace: string): Route<RolloutReview, RolloutQuery> {
+  return { method: 'POST', path: rolloutReviewPath(namespace) }
 }
 
 /** Undefined if the service keeps its containers, or could not be dry-run. */
@@ -124,5 +129,5 @@ function selectService({ metadata: { labels = {} } }: ApiObject): Labels {
 function isDownAndUnchanged({ workload: { object: wanted } }: ServicePlan, state: ProjectState): boolean {
   const deployed = state.own.find((each) => isServiceWorkload(each) && each.name === wanted.metadata.name)?.object
   if (deployed === undefined || readConfigHash(deployed) !== readConfigHash(wanted)) return false
-  return !listServicePods(deployed, objectsOf<Pod>(state, PODS)).some(isPodAvailable)
+  return !listServicePods(deployed, objectsOf(state, PODS)).some(isPodAvailable)
 }

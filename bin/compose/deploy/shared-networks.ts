@@ -1,5 +1,5 @@
 /** Explains why a project is not connected to the others that use the same network. */
-import type { ApiObject } from '../../../crds/kind/kind.ts'
+
 import { selects } from '../../../crds/kind/label-selector.ts'
 import {
   admits,
@@ -10,9 +10,9 @@ import {
 import { SHARED_NETWORK_NAMES } from '../../../crds/machine/agent-features.ts'
 import { NAMESPACES, SERVICES } from '../../../lib/client/resources.ts'
 import { readFleetInfo } from '../../cli/client/fleet-info.ts'
+import { listObjects } from '../../cli/client/objects.ts'
 import { hasPermission, permissionFor } from '../../cli/client/permissions.ts'
 import type { Session } from '../../cli/client/session.ts'
-import { listAll } from '../../cli/ingress/objects.ts'
 import {
   admissionLabels,
   listNetworks,
@@ -71,9 +71,10 @@ async function readDeployed(session: Reader): Promise<Deployed | undefined> {
     [SERVICES, NAMESPACES].map((type) => hasPermission(session, permissionFor('list', type))),
   )
   if (allowed.includes(false)) return undefined
-  const [services, namespaces] = await Promise.all([
-    listAll<ApiObject>(session, SERVICES),
-    listAll<ApiObject>(session, NAMESPACES),
+  const { api, signal } = session
+  const [{ items: services }, { items: namespaces }] = await Promise.all([
+    listObjects(api, SERVICES, { signal }),
+    listObjects(api, NAMESPACES, { signal }),
   ])
   const labels = Object.fromEntries(namespaces.map(({ metadata }) => [metadata.name, metadata.labels ?? {}]))
   return { members: services.flatMap(listMemberships), labels }

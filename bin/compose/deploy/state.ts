@@ -3,6 +3,7 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
 import { ONE_OFF_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import type { Deployment, Job, Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import {
   CLAIMS,
   CONFIG_MAPS,
@@ -91,6 +92,10 @@ export function hasSameObjects(earlier: ProjectState, later: ProjectState): bool
 
 /** Whether the object is of a kind that runs a Compose service. */
 export function isServiceWorkload({ object }: { readonly object: ApiObject }): boolean {
+  return hasWorkloadKind(object)
+}
+
+function hasWorkloadKind(object: ApiObject): object is Deployment | StatefulSet | Job {
   return WORKLOAD_KINDS.has(object.kind)
 }
 
@@ -108,6 +113,17 @@ export function podTemplate(workload: ApiObject): Record<string, unknown> {
   return recordAt(workload.spec, 'template') ?? {}
 }
 
+/** The pod spec of a service's workload. It has no containers for any other object. */
+export function podSpec(workload: ApiObject): Pod['spec'] {
+  const spec = hasWorkloadKind(workload) ? workload.spec.template.spec : undefined
+  return spec ?? { containers: [] }
+}
+
+export function podAnnotations(workload: ApiObject): Readonly<Record<string, string>> {
+  const metadata = hasWorkloadKind(workload) ? workload.spec.template.metadata : undefined
+  return metadata?.annotations ?? {}
+}
+
 export function podLabels(workload: ApiObject): Labels {
   return (recordAt(recordAt(podTemplate(workload), 'metadata'), 'labels') ?? {}) as Labels
 }
@@ -117,6 +133,8 @@ export function objectKey({ kind, metadata }: ApiObject): string {
   return `${kind}/${metadata.name}`
 }
 
-export function objectsOf<T>({ own, others }: ProjectState, ...types: readonly ResourceType[]): T[] {
-  return [...own, ...others].filter(({ type }) => types.includes(type)).map(({ object }) => object as T)
+/** All objects of the type in the namespace, whether or not they belong to the project. */
+export function objectsOf<T extends ApiObject>({ own, others }: ProjectState, type: ResourceType<T>): T[] {
+  const hasType = (listed: Listed): listed is Listed & { readonly object: T } => listed.type === type
+  return [...own, ...others].filter(hasType).map(({ object }) => object)
 }

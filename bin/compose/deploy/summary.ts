@@ -1,7 +1,6 @@
 /** Selects what the user is told before and after a plan is executed. */
 
 import { age } from '../../../crds/kind/age.ts'
-import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../crds/kind/record.ts'
 import { EVENTS, PODS, SECRETS } from '../../../lib/client/resources.ts'
 import { describeWorkloadChange } from '../../../lib/domain/history/workload-changes.ts'
@@ -14,7 +13,7 @@ import type { Session } from '../../cli/client/session.ts'
 import { isDryRun } from '../../cli/objects/apply.ts'
 import { hasWritten, isUnchanged, type Transaction } from '../../cli/objects/atomic/transaction.ts'
 import { printable } from '../../cli/terminal/output.ts'
-import { isTask } from '../revisions/plan.ts'
+import { isOneShotInRevision } from '../revisions/plan.ts'
 import { listInterruptions } from './interruptions.ts'
 import type { Operation } from './operation.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
@@ -29,7 +28,7 @@ export function reportPlan({ transaction, options, report }: Operation, { plan, 
   if (restored?.appliedAt)
     report.note(`the project ${verb} return to the apply of ${age(restored.appliedAt, new Date())} ago`)
   if (restored) for (const line of describeRestoredServices(plan, transaction)) report.note(line)
-  const aborted = replaced.filter((name) => restored && isTask(name, restored))
+  const aborted = replaced.filter((name) => restored && isOneShotInRevision(name, restored))
   for (const name of aborted) report.warn(`the task ${name} is still running and ${verb} be stopped; check its data`)
   const restarted = replaced.filter((name) => !aborted.includes(name))
   if (restarted.length > 0) report.note(`running services that ${verb} restart: ${restarted.join(', ')}`)
@@ -38,8 +37,7 @@ export function reportPlan({ transaction, options, report }: Operation, { plan, 
 
 /** The user has no file in which to see what a rollback changes. */
 function describeRestoredServices({ services, state }: ProjectPlan, { planned }: Transaction): string[] {
-  const findSecret = (name: string) =>
-    objectsOf<ApiObject>(state, SECRETS).find(({ metadata }) => metadata.name === name)
+  const findSecret = (name: string) => objectsOf(state, SECRETS).find(({ metadata }) => metadata.name === name)
   return services.flatMap(({ name, workload }) => {
     const change = planned.get(workload)
     if (change?.before === undefined || sameJson(change.before.spec, change.after.spec)) return []

@@ -1,12 +1,11 @@
 /** Describes the effects of a plan that may surprise the user. Pure. */
 import { posix } from 'node:path'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { CLAIMS } from '../../../lib/client/resources.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { listDeletions, type ProjectPlan } from './plan.ts'
-import { isServiceWorkload, objectKey, podTemplate, serviceName } from './state.ts'
+import { isServiceWorkload, objectKey, podSpec, serviceName } from './state.ts'
 
 const MAX_NAMED_FILES = 5
 
@@ -29,7 +28,7 @@ export function warnOfRemovedUploads({ state, services }: ProjectPlan): string[]
 
 /** Returns their paths in the container. */
 function listUploadedFiles(workload: ApiObject): string[] {
-  const { containers, volumes = [] } = (podTemplate(workload) as Pod).spec
+  const { containers, volumes = [] } = podSpec(workload)
   return (containers[0]?.volumeMounts ?? []).flatMap(({ name, mountPath, subPath = '' }) => {
     const items = volumes.find((volume) => volume.name === name)?.secret?.items ?? []
     return items.map(({ path }) => posix.join(mountPath, posix.relative(subPath, path)))
@@ -64,5 +63,5 @@ function describeAbandonedClaims(plan: ProjectPlan): string[] {
 }
 
 function listMountedClaims(objects: readonly { readonly object: ApiObject }[]): Set<string> {
-  return new Set(objects.filter(isServiceWorkload).flatMap(({ object }) => podSources(podTemplate(object).spec).claims))
+  return new Set(objects.filter(isServiceWorkload).flatMap(({ object }) => podSources(podSpec(object)).claims))
 }

@@ -4,7 +4,7 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import { workloadName } from '../../../lib/domain/compose/names.ts'
-import { isServiceWorkload, objectsOf, type ProjectState, podTemplate } from '../deploy/state.ts'
+import { isServiceWorkload, objectsOf, type ProjectState, podSpec } from '../deploy/state.ts'
 import { listServicePods } from '../service-state.ts'
 
 export interface RunningImage {
@@ -15,7 +15,7 @@ export interface RunningImage {
 }
 
 export function mainContainer(workload: ApiObject): Pod['spec']['containers'][number] | undefined {
-  return (podTemplate(workload).spec as Pod['spec'] | undefined)?.containers[0]
+  return podSpec(workload).containers[0]
 }
 
 export function findDeployedImage(state: ProjectState, service: string): string | undefined {
@@ -43,7 +43,7 @@ function findWorkload({ own }: ProjectState, service: string): ApiObject | undef
 /** Newest first. */
 function listPods(state: ProjectState, service: string): Pod[] {
   const workload = findWorkload(state, service)
-  const pods = objectsOf<Pod>(state, PODS)
+  const pods = objectsOf(state, PODS)
   const createdAtMs = ({ metadata }: Pod): number => Date.parse(metadata.creationTimestamp ?? '')
   return workload ? listServicePods(workload, pods).toSorted((a, b) => createdAtMs(b) - createdAtMs(a)) : []
 }

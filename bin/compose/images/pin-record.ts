@@ -4,13 +4,12 @@ import { createHash } from 'node:crypto'
 import * as z from 'zod'
 import { normalizeReference } from '../../../crds/image/reference.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { ConfigMap } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { CONFIG_MAPS, collectionPath, NAMESPACES, objectPath } from '../../../lib/client/resources.ts'
+import { CONFIG_MAPS, NAMESPACES } from '../../../lib/client/resources.ts'
 import { Digest } from '../../../lib/domain/agent-api/image-pulls.ts'
 import { workloadName } from '../../../lib/domain/compose/names.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
-import { readObject } from '../../cli/client/objects.ts'
+import { createObject, deleteObject, patchObject, readObject } from '../../cli/client/objects.ts'
 import type { Client } from '../../cli/workloads/members.ts'
 import { isServiceWorkload } from '../deploy/state.ts'
 import type { ComposeProject } from '../schema.ts'
@@ -33,7 +32,7 @@ const MAX_PINS_PER_SERVICE = 10
 /** Newest first. A user who may not read them gets the digests from the workloads, and a warning when they are saved. */
 export async function readPins({ api, signal }: Client, namespace: string): Promise<Pin[]> {
   const record = await readObject(api, CONFIG_MAPS, RECORD_NAME, { namespace, signal }).catch(ignoreApiError(403, 404))
-  const entries = Object.values((record as ConfigMap | undefined)?.data ?? {})
+  const entries = Object.values(record?.data ?? {})
   const pins = entries.flatMap((entry) => Pin.safeParse(tryParseObject(entry)).data ?? [])
   return pins.toSorted((a, b) => b.resolvedAtMs - a.resolvedAtMs)
 }
@@ -52,15 +51,20 @@ export async function savePins(
     recorded.filter((pin) => pin.service === service && !pins.includes(pin)).slice(MAX_PINS_PER_SERVICE),
   )
   const patch = { data: { ...Object.fromEntries(expired.map((pin) => [toKey(pin), null])), ...data } }
-  const call = { contentType: 'application/merge-patch+json', body: patch, signal }
-  if (await api.request('PATCH', objectPath(CONFIG_MAPS, RECORD_NAME, namespace), call).catch(ignoreApiError(404)))
-    return
+  const patched = await patchObject(api, CONFIG_MAPS, RECORD_NAME, { namespace, body: patch, signal }).catch(
+    ignoreApiError(404),
+  )
+  if (patched) return
 
   // An object with an owner does not keep the revert of a first apply from removing the namespace.
   const { uid } = (await readObject(api, NAMESPACES, namespace, { signal })).metadata
   const ownerReferences = [{ apiVersion: 'v1', kind: NAMESPACES.kind, name: namespace, uid }]
-  const body = { apiVersion: 'v1', kind: CONFIG_MAPS.kind, metadata: { name: RECORD_NAME, ownerReferences }, data }
-  await api.request('POST', collectionPath(CONFIG_MAPS, namespace), { body, signal })
+  await createObject(
+    api,
+    CONFIG_MAPS,
+    { metadata: { name: RECORD_NAME, ownerReferences }, data },
+    { namespace, signal },
+  )
 }
 
 /**
@@ -89,7 +93,7 @@ export async function revertPins(client: Client, namespace: string, earlier: rea
 }
 
 export async function deletePins({ api, signal }: Client, namespace: string): Promise<void> {
-  await api.request('DELETE', objectPath(CONFIG_MAPS, RECORD_NAME, namespace), { signal }).catch(ignoreApiError(404))
+  await deleteObject(api, CONFIG_MAPS, RECORD_NAME, { namespace, signal }).catch(ignoreApiError(404))
 }
 
 /** By service, `NAME:TAG@DIGEST` for the tag that its file names now. Pure. */

@@ -1,9 +1,11 @@
 /** `flotilla compose pull`: resolves tags again and downloads their images. The next apply deploys them. */
+
 import { isGeneratedBuild, normalizeReference, splitReference } from '../../../crds/image/reference.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { collectionPath, NAMESPACES } from '../../../lib/client/resources.ts'
+import { NAMESPACES } from '../../../lib/client/resources.ts'
 import { namespaceName, projectLabels } from '../../../lib/domain/compose/names.ts'
 import { requireFeature } from '../../cli/client/fleet-info.ts'
+import { createObject } from '../../cli/client/objects.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { findForeignOwner, findNamesake } from '../deploy/ownership.ts'
 import { readProjectState } from '../deploy/state.ts'
@@ -106,6 +108,5 @@ async function pullImage(context: PinContext, image: ProjectImage): Promise<Pin[
 
 async function createNamespace({ api, signal }: Session, projectName: string): Promise<void> {
   const metadata = { name: namespaceName(projectName), labels: projectLabels(projectName) }
-  const body = { apiVersion: 'v1', kind: NAMESPACES.kind, metadata }
-  await api.request('POST', collectionPath(NAMESPACES), { body, signal }).catch(ignoreApiError(409))
+  await createObject(api, NAMESPACES, { metadata }, { signal }).catch(ignoreApiError(409))
 }

@@ -46,7 +46,7 @@ export function mapHttps(contexts: readonly ServiceContext[]): Map<string, ApiOb
       const withCurrent = [...new Set([...routing.ingresses, ...(current ? [current] : [])])]
       checkRouteIsServed(ingress, { ...routing, ingresses: withCurrent }, route.hosts.join(', '))
       const creationTimestamp = current?.metadata.creationTimestamp ?? PLANNED_TIMESTAMP
-      planned.push({ ...ingress, metadata: { ...ingress.metadata, creationTimestamp } } as Ingress)
+      planned.push({ ...ingress, metadata: { ...ingress.metadata, creationTimestamp } })
       const service = buildRouteService(route, readinessSettings(context))
       objectsByService.set(context.name, [service, buildRoutePolicy(route), ingress])
     } catch (error) {

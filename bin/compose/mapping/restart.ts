@@ -27,8 +27,8 @@ export function readRestartPolicy({ service, report }: ServiceContext): RestartP
   return { condition, maxRetries: maxAttempts || Number(retries) || undefined }
 }
 
-/** Many servers have no restart policy, so only an explicit one, or a dependent service, marks a task. */
-export function isTask(context: ServiceContext, { condition }: RestartPolicy): boolean {
+/** Whether the service is meant to exit. A missing restart policy does not imply that: many servers have none. */
+export function isOneShotService(context: ServiceContext, { condition }: RestartPolicy): boolean {
   if (condition === 'no' || isAwaited(context, 'service_completed_successfully')) return true
   return condition === 'on-failure' && !hasClients(context)
 }
@@ -52,7 +52,7 @@ export function mapRestartPolicy(context: ServiceContext, policy: RestartPolicy)
   const { fleet, report } = context
   const { condition, maxRetries } = policy
   const hasRetryLimit = condition === 'on-failure' && maxRetries !== undefined
-  if (condition === 'always' || (isTask(context, policy) && !hasRetryLimit)) return {}
+  if (condition === 'always' || (isOneShotService(context, policy) && !hasRetryLimit)) return {}
   if (!fleet.honorsRestartPolicies) {
     report.warn(
       'restart',

@@ -2,7 +2,7 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { objectMetadata, type ServiceContext, type ServicePart } from './context.ts'
 import { isMachineSpecific } from './mounts.ts'
-import { isTask, mapRestartPolicy, type RestartPolicy, readRestartPolicy } from './restart.ts'
+import { isOneShotService, mapRestartPolicy, type RestartPolicy, readRestartPolicy } from './restart.ts'
 import type { ResolvedMount } from './storage.ts'
 
 const UNLIMITED_RETRIES = 2 ** 31 - 1
@@ -26,7 +26,7 @@ export function buildWorkload(
   const metadata = objectMetadata(context, objectName)
   const policy = readRestartPolicy(context)
   const parts = [...otherParts, mapRestartPolicy(context, policy)]
-  if (isTask(context, policy))
+  if (isOneShotService(context, policy))
     return { apiVersion: 'batch/v1', kind: 'Job', metadata, spec: jobSpec(context, policy, parts) }
 
   const spec = { replicas, selector: { matchLabels: { ...labels } }, template: buildTemplate(context, parts, 'Always') }

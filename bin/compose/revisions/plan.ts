@@ -34,7 +34,7 @@ function restoreService(workload: ApiObject, revision: Revision, state: ProjectS
   const { name = label, limits = {}, profiles } = revision.settings[label] ?? {}
   const objects = revision.objects.filter((object) => serviceName(object) === label && !isServiceWorkload({ object }))
   const service = { name, workload, objects, limits, profiles, dependsOn: listDependencies(name, revision) }
-  if (!isTask(name, revision))
+  if (!isOneShotInRevision(name, revision))
     return wasStoppedByHand(workload, state) ? { ...service, workload: withStop(workload) } : service
   const deployed = state.own.find(({ object }) => objectKey(object) === objectKey(workload))
   if (deployed && readConfigHash(deployed.object) === readConfigHash(workload)) return undefined
@@ -43,7 +43,7 @@ function restoreService(workload: ApiObject, revision: Revision, state: ProjectS
   return { ...service, workload: { ...workload, spec: { ...specOf(workload), ...noContainers } } }
 }
 
-export function isTask(name: string, { settings, tasks }: Revision): boolean {
+export function isOneShotInRevision(name: string, { settings, tasks }: Revision): boolean {
   const dependencies = Object.values(settings).flatMap(({ dependsOn }) => dependsOn)
   return (
     tasks.some((label) => (settings[label]?.name ?? label) === name) ||
@@ -60,7 +60,7 @@ function wasStoppedByHand(workload: ApiObject, { own }: ProjectState): boolean {
 
 export function warnOfStoppedServices({ services, state }: ProjectPlan, revision: Revision): string[] {
   return services
-    .filter(({ name, workload }) => !isTask(name, revision) && wasStoppedByHand(workload.object, state))
+    .filter(({ name, workload }) => !isOneShotInRevision(name, revision) && wasStoppedByHand(workload.object, state))
     .map(({ name }) => `service ${name} stays stopped; to start it, run "flotilla compose start ${name}"`)
 }
 
@@ -70,7 +70,8 @@ function listDependencies(name: string, revision: Revision): DesiredService['dep
     Object.values(revision.settings).find((each) => each.name === service)?.dependsOn
   const dependencies = new Set(declaredBy(name))
   for (const { service } of dependencies)
-    if (isTask(service, revision)) for (const inherited of declaredBy(service) ?? []) dependencies.add(inherited)
+    if (isOneShotInRevision(service, revision))
+      for (const inherited of declaredBy(service) ?? []) dependencies.add(inherited)
   return [...dependencies]
 }
 

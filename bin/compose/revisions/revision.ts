@@ -1,7 +1,6 @@
 /** A revision is the whole project as an apply left it. Decides which one a rollback restores. Pure. */
 import { createHash } from 'node:crypto'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import { canonicalJson } from '../../../lib/encoding/json.ts'
@@ -105,7 +104,7 @@ function findConfigHash({ objects }: Revision, service: string): string | undefi
 
 function captureRevision(state: ProjectState, known: RolloutSettings, now: Date): Revision {
   const objects = readAppliedManifests(state.own)
-  const pods = objectsOf<Pod>(state, PODS)
+  const pods = objectsOf(state, PODS)
   const ended = state.own
     .filter(isServiceWorkload)
     .filter(({ object }) => listContainers(object, pods).every(hasSucceeded))
@@ -118,7 +117,7 @@ function hasSucceeded({ state, exitCode }: ServiceContainer): boolean {
 }
 
 function isUp(state: ProjectState): boolean {
-  const pods = objectsOf<Pod>(state, PODS)
+  const pods = objectsOf(state, PODS)
   const containers = state.own.filter(isServiceWorkload).flatMap(({ object }) => listContainers(object, pods))
   return containers.every(
     (each) => each.state === 'stopped' || hasSucceeded(each) || (each.pod && isPodAvailable(each.pod)),

@@ -1,10 +1,12 @@
 /** Reads a service's settings back from its objects, so that the deployed and the new ones can be compared. Pure. */
+
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../crds/kind/record.ts'
 import { RUN_AS_USER } from '../../../crds/kubernetes/docker-annotations.ts'
-import type { Pod, Service } from '../../../crds/kubernetes/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { isOfType, SERVICES } from '../../../lib/client/resources.ts'
 import { isSecretArgumentName } from '../../../lib/domain/workloads/secret-arguments.ts'
-import { podTemplate } from '../deploy/state.ts'
+import { podAnnotations, podSpec } from '../deploy/state.ts'
 
 export interface Setting {
   /** The service's key in the Compose file. */
@@ -18,7 +20,7 @@ type Container = Pod['spec']['containers'][number]
 
 /** `objects` are the service's Secrets and Services. */
 export function readSettings(workload: ApiObject, objects: readonly ApiObject[]): Setting[] {
-  const { metadata, spec } = podTemplate(workload) as Pod
+  const spec = podSpec(workload)
   const [container] = spec.containers
   if (container === undefined) return []
   const environment = readEnvironment(container, objects)
@@ -35,7 +37,7 @@ export function readSettings(workload: ApiObject, objects: readonly ApiObject[])
     pre_stop: toLine(container.lifecycle?.preStop?.exec?.command),
     working_dir: container.workingDir,
     hostname: spec.hostnameOverride ?? spec.hostname,
-    user: metadata.annotations?.[RUN_AS_USER] ?? [runAsUser, runAsGroup].filter((id) => id !== undefined).join(':'),
+    user: podAnnotations(workload)[RUN_AS_USER] ?? [runAsUser, runAsGroup].filter((id) => id !== undefined).join(':'),
     'x-flotilla': objects.flatMap((object) => recordsAt(object.spec, 'rules').map(({ host }) => host)).join(' '),
   }
   const variables = [...environment].filter(([name]) => !isSecretArgumentName(name))
@@ -80,7 +82,7 @@ function readMounts({ volumes = [] }: Pod['spec'], container: Container, objects
 
 function readPorts({ ports = [] }: Container, objects: readonly ApiObject[]): Setting[] {
   const toSetting = (target: unknown, value: string): Setting => ({ key: 'ports', entry: String(target), value })
-  const services = objects.filter(({ kind }) => kind === 'Service') as Service[]
+  const services = objects.filter((object) => isOfType(object, SERVICES))
   const published = services.filter(({ spec }) => spec.type === 'LoadBalancer' || spec.externalIPs?.length)
   return [
     ...ports.flatMap(({ containerPort, hostIP, hostPort }) =>

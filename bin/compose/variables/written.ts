@@ -8,7 +8,7 @@ import type { Setting } from './settings.ts'
 import { inlineDefinitions } from './templates.ts'
 
 export interface WrittenService {
-  /** False if Compose cannot print the project without its variables. */
+  /** Whether the templates in the Compose files are known. They are not if Compose cannot print them uninterpolated. */
   readonly isComplete: boolean
   findTemplate(setting: Omit<Setting, 'value'>): string | undefined
   /** The templates of the sources that may be mounted at `target`. */

@@ -1,11 +1,13 @@
 // deadline: 120 s
-/** The results of `up` and `down` when their wait for the containers does not end normally. */
+/** The results of `up`, `run` and `down` when their wait for the containers does not end normally. */
+
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
-import { type CommandResult, runCommand } from '../../support/clients/cli.ts'
+import { type CommandResult, runCommand, startCommand } from '../../support/clients/cli.ts'
 import { writeProject } from '../../support/compose/compose.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
+import { openBreakableEndpoint } from '../cli/breakable-endpoint.ts'
 import { useWorkloadFleet } from '../workloads/fleet.ts'
 import { isPodOf } from './deployed-project.ts'
 
@@ -23,6 +25,35 @@ test('up announces no success if a container does not start', async () => {
   const { stderr } = await up('held', {}, '-d', '--wait-timeout', '3')
   assert.match(stderr, 'service web did not start', stderr)
   assert.not.match(stderr, 'the project was applied')
+})
+
+test('run keeps waiting for its container during an outage of the server', async () => {
+  const services = { tool: { image: 'busybox:1', pull_policy: 'never' } }
+  const directory = writeProject('outage', { 'compose.yaml': JSON.stringify({ services }) })
+  const endpoint = await openBreakableEndpoint(fleet.kubeconfig)
+  const scope = { namespace: 'outage' }
+  fleet.simulatedPods.hold(({ metadata }) => metadata.namespace === scope.namespace)
+  const run = startCommand(['compose', '--project-directory', directory, 'run', '-d', 'tool'], endpoint)
+  try {
+    const findPod = async (): Promise<Pod | undefined> => (await fleet.admin.list(Pod, scope)).items[0]
+    const { metadata } = await until(findPod, { what: 'the pod exists', timeoutMs: 30_000 })
+    const reportState = async (state: object): Promise<void> => {
+      const container = { name: 'tool', image: 'busybox:1', imageID: '', ready: false, restartCount: 0, state }
+      const body = { status: { containerStatuses: [container] } }
+      await fleet.admin.patch(Pod, metadata.name, { ...scope, subresource: 'status', type: 'merge', body })
+    }
+    await reportState({ waiting: { reason: 'ContainerCreating', message: 'mounting its volumes' } })
+    await run.waitForOutput(/waiting for the container to start: mounting its volumes/, { timeoutMs: 15_000 })
+    endpoint.refuse(true)
+    await run.waitForOutput(/the API server is unavailable/, { timeoutMs: 15_000 })
+    await reportState({ running: { startedAt: new Date().toISOString() } })
+    endpoint.refuse(false)
+    const { code, stderr } = await run.ended
+    assert.is(code, 0, stderr)
+  } finally {
+    await endpoint.close()
+  }
+  assert.is((await runCommand(['compose', '-p', 'outage', 'down'], fleet)).code, 0)
 })
 
 test('down stops waiting when the machine is found lost, and fails only for a writer', async () => {

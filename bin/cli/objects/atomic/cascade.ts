@@ -7,16 +7,16 @@ import {
   CLAIMS,
   DATA_COPIES,
   discover,
-  objectPath,
+  isOfType,
   type ResourceType,
   STATEFUL_SETS,
 } from '../../../../lib/client/resources.ts'
-import { type Copy, isDeletedUnused } from '../../../../lib/domain/data-copies/copies.ts'
+import { isDeletedUnused } from '../../../../lib/domain/data-copies/copies.ts'
 import { RETENTION, STATEFUL_SET } from '../../../../lib/domain/history/claim-retention.ts'
 import { specOf, typeKeyOf } from '../../../../lib/domain/history/content.ts'
-import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import { follow } from '../../client/follow.ts'
 import { warnIfForbidden } from '../../client/forbidden.ts'
-import { listObjects, readObject } from '../../client/objects.ts'
+import { listObjects, patchObject, readObject, updateObject } from '../../client/objects.ts'
 import { hasPermission } from '../../client/permissions.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
@@ -24,8 +24,6 @@ import type { Client } from '../../workloads/members.ts'
 import { isCustomGroup } from './change.ts'
 import { DERIVED_KINDS } from './references.ts'
 
-const MERGE = 'application/merge-patch+json'
-const POLL_MS = 200
 const IN_EVERY_NAMESPACE = new Set(['ServiceAccount default', 'ConfigMap kube-root-ca.crt'])
 
 /** Returns why the deletion would destroy something else, if it would. Call it once its own contents are deleted. */
@@ -56,7 +54,7 @@ export async function findDependents(client: Session, object: ApiObject): Promis
 function isPrecious(object: ApiObject): boolean {
   const { kind, metadata } = object
   if (kind === CLAIMS.kind) return true
-  if (kind === DATA_COPIES.kind && isDeletedUnused(object as Copy)) return false
+  if (isOfType(object, DATA_COPIES) && isDeletedUnused(object)) return false
   return !(metadata.ownerReferences?.length || IN_EVERY_NAMESPACE.has(`${kind} ${metadata.name}`))
 }
 
@@ -111,36 +109,54 @@ export function withRetainedClaims(object: ApiObject): ApiObject {
  * other kinds. Rejects with a conflict if the set changes meanwhile.
  */
 export async function detachClaims(
-  client: Client,
-  { type, namespace, name }: Reference,
+  session: Session,
+  reference: Reference,
   found: ApiObject,
   untilMs: number,
 ): Promise<{ readonly object: ApiObject; readonly claims: readonly string[] }> {
-  const { api, signal } = client
+  const { api, signal } = session
+  const { type, namespace, name } = reference
   const prefixes = recordsAt(found.spec, 'volumeClaimTemplates').map(
     (each) => `${recordAt(each, 'metadata')?.name}-${name}-`,
   )
   if (typeKeyOf(found) !== STATEFUL_SET || prefixes.length === 0) return { object: found, claims: [] }
-  let object = found
-  if (ownsClaims(found)) {
-    const options = { body: withRetainedClaims(found), signal }
-    object = (await api.request('PUT', objectPath(type, name, namespace), options)).value as ApiObject
-  }
+  const retaining = ownsClaims(found)
+    ? await updateObject(api, type, withRetainedClaims(found), { namespace, signal })
+    : found
   // Until the controller has seen the new policy, it may still create claims with an owner.
-  const { generation = 0 } = object.metadata
-  while (generation > 1 && Number(recordAt(object, 'status')?.observedGeneration ?? 0) < generation) {
-    if (performance.now() >= untilMs) throw new Error('its controller has not confirmed that it retains the claims')
-    await sleep(systemClock, POLL_MS, signal)
-    const newest = await readObject(api, type, name, { namespace, signal })
-    if (newest.metadata.generation !== generation) throw new ApiError(409, { message: 'it changed meanwhile' })
-    object = newest
-  }
+  const object = await waitUntilObserved(session, reference, retaining, untilMs)
   const { items } = await listObjects(api, CLAIMS, { namespace, signal })
   const isOwn = ({ metadata }: ApiObject): boolean =>
     prefixes.some((prefix) => metadata.name.startsWith(prefix) && /^\d+$/.test(metadata.name.slice(prefix.length)))
   const claims = items.filter(isOwn)
-  for (const claim of claims) await disown(client, claim, found)
+  for (const claim of claims) await disown(session, claim, found)
   return { object, claims: claims.map(({ metadata }) => metadata.name) }
+}
+
+/** Returns the StatefulSet once its controller has seen this generation. The first one has no earlier policy. */
+async function waitUntilObserved(
+  session: Session,
+  reference: Reference,
+  set: ApiObject,
+  untilMs: number,
+): Promise<ApiObject> {
+  const { type, namespace, name } = reference
+  const { generation = 0 } = set.metadata
+  if (generation <= 1) return set
+  return await follow(session, {
+    subject: formatReference(reference),
+    initial: set,
+    read: () => readObject(session.api, type, name, { namespace, signal: session.signal }),
+    check: (latest) => {
+      if (latest.metadata.generation !== generation) throw new ApiError(409, { message: 'it changed meanwhile' })
+      const observedGeneration = Number(recordAt(latest, 'status')?.observedGeneration ?? 0)
+      return observedGeneration >= generation ? latest : undefined
+    },
+    timeoutMs: untilMs - performance.now(),
+    onTimeout: () => {
+      throw new Error('its controller has not confirmed that it retains the claims')
+    },
+  })
 }
 
 async function disown({ api, signal }: Client, { metadata }: ApiObject, set: ApiObject): Promise<void> {
@@ -148,5 +164,5 @@ async function disown({ api, signal }: Client, { metadata }: ApiObject, set: Api
   const ownerReferences = owners.filter(({ uid, kind }) => uid !== set.metadata.uid && kind !== 'Pod')
   if (ownerReferences.length === owners.length) return
   const body = { metadata: { resourceVersion, ownerReferences } }
-  await api.request('PATCH', objectPath(CLAIMS, name, namespace), { contentType: MERGE, body, signal })
+  await patchObject(api, CLAIMS, name, { namespace, body, signal })
 }

@@ -1,12 +1,12 @@
 /** Deletes objects as part of a transaction, and recreates them when it is reverted. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
-import { collectionPath, objectPath } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/domain/history/content.ts'
 import { restoredObject } from '../../../../lib/domain/history/restore.ts'
 import { fieldManagerOf } from '../../../../lib/domain/manifests/apply-object.ts'
-import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { describeFailure } from '../../client/api.ts'
-import { readObjectIfExists } from '../../client/objects.ts'
+import { follow } from '../../client/follow.ts'
+import { createObject, deleteObject, readObjectIfExists } from '../../client/objects.ts'
 import { formatReference, formatSubject, type Reference } from '../../client/reference.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
@@ -16,8 +16,6 @@ import type { Listed } from './references.ts'
 import { describeResult, type Reverted } from './revert.ts'
 import { resultOf } from './targets.ts'
 import type { Transaction } from './transaction.ts'
-
-const POLL_MS = 200
 
 export function toDeletion({ type, namespace, name, object }: Listed): Change {
   return { type, namespace, name, before: object, after: object }
@@ -35,11 +33,12 @@ export async function deleteAndWait(transaction: Transaction, target: Listed, un
   if (!object.metadata.deletionTimestamp) {
     // Recorded first, because the response may be lost.
     deletions.push(deletion)
-    const propagationPolicy = isWorkload(deletion) ? 'Foreground' : 'Background'
-    const body = { propagationPolicy, preconditions: { uid: object.metadata.uid } }
-    await session.api
-      .request('DELETE', objectPath(type, name, namespace), { body, signal: writeSession.signal })
-      .catch(ignoreApiError(404))
+    await deleteObject(session.api, type, name, {
+      namespace,
+      propagationPolicy: isWorkload(deletion) ? 'Foreground' : 'Background',
+      preconditions: { uid: object.metadata.uid },
+      signal: writeSession.signal,
+    }).catch(ignoreApiError(404))
     await printOutcome(session, { result: { type, name, outcome: 'deleted' }, notes: [], isFailed: false }, options)
   }
   if (!(await waitUntilGone(session, target, untilMs)))
@@ -50,15 +49,17 @@ export async function deleteAndWait(transaction: Transaction, target: Listed, un
 
 /** Waits while the object is being deleted. Returns false at the deadline. */
 export async function waitUntilGone(session: Session, target: Reference, untilMs: number): Promise<boolean> {
-  const { api, out, signal } = session
-  const read = () => readObjectIfExists(api, target.type, target.name, { namespace: target.namespace, signal })
-  for (let checks = 0; (await retryTransient(signal, read, { untilMs }))?.metadata.deletionTimestamp; checks++) {
-    if (performance.now() >= untilMs) return false
-    if (checks === 0) out.note(`  waiting until ${formatSubject(session, target)} is gone`)
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
-  }
-  return true
+  const { api, signal } = session
+  const subject = formatSubject(session, target)
+  return await follow<ApiObject, boolean>(session, {
+    subject,
+    read: () => readObjectIfExists(api, target.type, target.name, { namespace: target.namespace, signal }),
+    check: ({ metadata }) => !metadata.deletionTimestamp || undefined,
+    describe: () => `  waiting until ${subject} is gone`,
+    onDeleted: () => true,
+    timeoutMs: untilMs - performance.now(),
+    onTimeout: () => false,
+  })
 }
 
 /** The last step of a revert. `reverted` are the outcomes of the other writes. Prints its own, and never rejects. */
@@ -100,7 +101,7 @@ async function recreate(
     const restored = restoredObject(deleted, undefined)
     // A Job that needs no completions is complete without a pod, so neither this nor the next apply repeats it.
     const body = result ? { ...restored, spec: { ...specOf(restored), completions: 0 } } : restored
-    await api.request('POST', collectionPath(type, namespace), { query, body, signal })
+    await createObject(api, type, body, { namespace, query, signal })
     return { outcome: 'restored', notes: result ? ['it had completed, and is not run again'] : [] }
   }
   return await retryTransient(signal, create, { untilMs })

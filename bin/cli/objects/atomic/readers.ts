@@ -5,7 +5,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { CONTAINER_LISTS } from '../../../../crds/kubernetes/pod/spec.ts'
 import { isParent, parentUid } from '../../../../crds/unit/unit-set.ts'
-import { DAEMON_SETS, DEPLOYMENTS, STATEFUL_SETS, UNITS } from '../../../../lib/client/resources.ts'
+import { DAEMON_SETS, DEPLOYMENTS, isOfType, STATEFUL_SETS, UNITS } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/domain/history/content.ts'
 import { maxUnavailableOf } from '../../../../lib/domain/workloads/max-unavailable.ts'
 import { podSources } from '../../../../lib/domain/workloads/pod-sources.ts'
@@ -14,7 +14,6 @@ import { warnIfForbidden } from '../../client/forbidden.ts'
 import { listObjects } from '../../client/objects.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
-import { asUnit } from '../../units/units.ts'
 import type { Change } from './change.ts'
 
 export interface Reader extends Reference {
@@ -73,12 +72,11 @@ function isReadAtStart(object: ApiObject, change: Change): boolean {
 }
 
 function isRestartable(object: ApiObject): boolean {
-  if (object.kind !== UNITS.kind) {
+  if (!isOfType(object, UNITS)) {
     const strategy = recordAt(object.spec, 'updateStrategy')
     return !specOf(object).paused && strategy?.type !== 'OnDelete' && !recordAt(strategy, 'rollingUpdate')?.partition
   }
-  const unit = asUnit(object)
-  return !isParent(unit) || maxUnavailableOf(unit.spec.maxUnavailable, unit.status?.desiredReplicas ?? 1) > 0
+  return !isParent(object) || maxUnavailableOf(object.spec.maxUnavailable, object.status?.desiredReplicas ?? 1) > 0
 }
 
 /** The ConfigMaps and Secrets of a unit, pod or workload as formatted references, optionally by when they are read. */
@@ -89,8 +87,8 @@ function configurationOf(
 ): string[] {
   const format = (kind: string, names: readonly (string | undefined)[]): string[] =>
     names.flatMap((name) => (name ? [`${kind}/${object.metadata.namespace ?? UNITS_NAMESPACE}/${name}`] : []))
-  if (object.kind === UNITS.kind) {
-    const { environment = [], credentials = [] } = when === 'live' ? {} : asUnit(object).spec
+  if (isOfType(object, UNITS)) {
+    const { environment = [], credentials = [] } = when === 'live' ? {} : object.spec
     const configMaps = environment.map(({ configMapKeyRef: ref }) =>
       ref && includesKey(ref.key) ? ref.name : undefined,
     )

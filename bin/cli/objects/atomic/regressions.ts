@@ -1,15 +1,7 @@
 /** Finds the objects outside the manifests that have become unhealthy since the apply began, in any namespace. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { ignoreApiError, isApiError } from '../../../../lib/client/api-error.ts'
-import {
-  collectionPath,
-  discover,
-  PODS,
-  type ResourceType,
-  SERVICES,
-  UNITS,
-  WORKLOAD_TYPES,
-} from '../../../../lib/client/resources.ts'
+import { ignoreApiError } from '../../../../lib/client/api-error.ts'
+import { discover, PODS, type ResourceType, SERVICES, UNITS, WORKLOAD_TYPES } from '../../../../lib/client/resources.ts'
 import {
   type Cause,
   CONTROL_PLANE,
@@ -159,15 +151,13 @@ async function isChangedByOthers(context: Context, ref: ObjectRef, cause: Cause 
 }
 
 /** A list of at most one object. Undefined if it is forbidden, or if the version is compacted. */
-async function readAt({ api, signal }: Client, reference: Reference, version?: string) {
-  const at = version && { resourceVersion: version, resourceVersionMatch: 'Exact' }
-  const query = { fieldSelector: fieldEquals('metadata.name', reference.name), ...at }
-  try {
-    const { value } = await api.request('GET', collectionPath(reference.type, reference.namespace), { query, signal })
-    const { apiVersion, items = [] } = value as { apiVersion: string; items?: ApiObject[] }
-    return items.map((item) => ({ ...item, apiVersion, kind: reference.type.kind }))
-  } catch (error) {
-    if (isApiError(error, 403, 404, 410)) return undefined
-    throw error
-  }
+async function readAt(
+  { api, signal }: Client,
+  { type, namespace, name }: Reference,
+  version?: string,
+): Promise<readonly ApiObject[] | undefined> {
+  const query = version ? { resourceVersion: version, resourceVersionMatch: 'Exact' } : {}
+  const selection = { namespace, fieldSelector: fieldEquals('metadata.name', name), query, signal }
+  const list = await listObjects(api, type, selection).catch(ignoreApiError(403, 404, 410))
+  return list?.items
 }

@@ -1,8 +1,10 @@
 /** Tells the user how to take back a change that the revert could not. */
+
 import { isApiError } from '../../../../lib/client/api-error.ts'
-import { type History, REVISIONS } from '../../../../lib/client/history.ts'
 import { isPermissionDenied } from '../../../../lib/client/message-compat.ts'
-import { knownType, objectPath, qualifiedName } from '../../../../lib/client/resources.ts'
+import { knownType, qualifiedName } from '../../../../lib/client/resources.ts'
+import { callRoute } from '../../client/objects.ts'
+import { historyRoute } from '../../client/routes.ts'
 import { isTransientError } from '../../client/watch.ts'
 import type { Client } from '../../workloads/members.ts'
 import type { Change } from './change.ts'
@@ -13,9 +15,8 @@ export async function readRevision(
   { type, namespace, name }: Change,
 ): Promise<number | undefined> {
   try {
-    const path = `${objectPath(type, name, namespace)}/${REVISIONS}`
-    const { value } = await api.request('GET', path, { query: { limit: '1' }, signal })
-    return (value as History).revisions[0]?.revision
+    const { revisions } = await callRoute(api, historyRoute(type, name, namespace), { query: { limit: '1' }, signal })
+    return revisions[0]?.revision
   } catch (error) {
     if (isApiError(error, 403, 404, 405)) return undefined
     throw error

@@ -6,18 +6,19 @@ import { controllerOf } from '../../../../crds/kind/owners.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
 import { retry } from '../../../../lib/async/retry.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
-import { DEPLOYMENTS, objectPath, PODS, type ResourceType } from '../../../../lib/client/resources.ts'
+import { PODS } from '../../../../lib/client/resources.ts'
 import { editableContent, specOf } from '../../../../lib/domain/history/content.ts'
 import { diffFields, summarizeDifferences } from '../../../../lib/domain/history/field-differences.ts'
 import { fieldManagerOf } from '../../../../lib/domain/manifests/apply-object.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { describeFailure } from '../../client/api.ts'
 import { warnIfForbidden } from '../../client/forbidden.ts'
-import { listObjects, readObjectIfExists } from '../../client/objects.ts'
+import { deleteObject, listObjects, patchObject, readObjectIfExists } from '../../client/objects.ts'
 import { formatReference, formatSubject, type Reference } from '../../client/reference.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
 import { hasPods, isSameType } from '../../workloads/members.ts'
+import { AUTOSCALERS } from '../autoscalers.ts'
 import { detachClaims, findDependents, withRetainedClaims } from './cascade.ts'
 import { type Change, isDefinition, isWorkload, keyOf } from './change.ts'
 import { isRedefined, withSnapshots } from './definitions.ts'
@@ -61,16 +62,6 @@ interface Context {
   readonly inventories: Map<string | undefined, Inventory>
 }
 
-const AUTOSCALERS: ResourceType = {
-  ...DEPLOYMENTS,
-  group: 'autoscaling',
-  version: 'v2',
-  versions: ['v2'],
-  kind: 'HorizontalPodAutoscaler',
-  plural: 'horizontalpodautoscalers',
-  singular: 'horizontalpodautoscaler',
-  shortNames: [],
-}
 /** Controllers update the status of a failing workload often. */
 const MAX_CONFLICTS = 20
 const MAX_INTERNAL_ERRORS = 4
@@ -178,23 +169,18 @@ async function restore(context: Context, change: Change, before: ApiObject, curr
   const plan = planRestore({ before, after: change.after, current }, await findAutoscaling(context, change, current))
   if (plan.do === 'nothing') return { outcome: 'unchanged', notes: [] }
   if (plan.do === 'keep') return { outcome: 'kept', notes: [plan.reason] }
-  const path = objectPath(change.type, change.name, change.namespace)
+  const { type, namespace, name } = change
   const query = { fieldManager: fieldManagerOf(options) }
   // Unlike a PUT, this takes no other permission than the apply.
   const body = [{ op: 'replace', path: '', value: plan.object }]
-  const { value } = await api.request('PATCH', path, {
-    query,
-    contentType: 'application/json-patch+json',
-    body,
-    signal,
-  })
-  await restoreFieldOwners(context, change, before, value as ApiObject)
+  const stored = await patchObject(api, type, name, { namespace, query, type: 'json', body, signal })
+  await restoreFieldOwners(context, change, before, stored)
   // Admission, defaults and pruning can all alter a write that the server accepts.
-  const altered = diffFields({ before: editableContent(plan.object), after: editableContent(value as ApiObject) })
+  const altered = diffFields({ before: editableContent(plan.object), after: editableContent(stored) })
   if (altered.length > 0) {
     const fields = summarizeDifferences(altered, true)
     // A second attempt would take these values for another client's, unless they were only pruned.
-    const isFinal = !isRedefined(change.type, context.transaction.changes)
+    const isFinal = !isRedefined(type, context.transaction.changes)
     return { outcome: 'failed', notes: [`the server stored other values for ${fields}`], isFinal }
   }
   return { outcome: 'restored', notes: plan.notes }
@@ -213,11 +199,7 @@ async function restoreFieldOwners(
   const known = new Set([fieldManagerOf(transaction.options), ...earlier.map(({ manager }) => manager)])
   const managedFields = [...earlier, ...entriesOf(restored).filter(({ manager }) => !known.has(manager))]
   const body = { metadata: { uid: restored.metadata.uid, managedFields } }
-  await api.request('PATCH', objectPath(type, name, namespace), {
-    contentType: 'application/merge-patch+json',
-    body,
-    signal,
-  })
+  await patchObject(api, type, name, { namespace, body, signal })
 }
 
 interface ManagedFields {
@@ -241,8 +223,10 @@ async function remove(context: Context, change: Change, found: ApiObject): Promi
   const { uid, resourceVersion } = object.metadata
   // A deleted workload is recreated only after the pods of its replacement have stopped.
   const isReplacement = isWorkload(change) && context.transaction.deletions.some(isWorkload)
-  await session.api.request('DELETE', objectPath(change.type, change.name, change.namespace), {
-    body: { propagationPolicy: isReplacement ? 'Foreground' : 'Background', preconditions: { uid, resourceVersion } },
+  await deleteObject(session.api, change.type, change.name, {
+    namespace: change.namespace,
+    propagationPolicy: isReplacement ? 'Foreground' : 'Background',
+    preconditions: { uid, resourceVersion },
     signal: session.signal,
   })
   const hidden = isWorkload(change) ? [] : (context.inventories.get(change.namespace)?.hidden ?? [])

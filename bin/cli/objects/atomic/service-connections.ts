@@ -2,11 +2,12 @@
  * Detects an edit that points a working Service at a port without a listener. Its endpoints stay ready, so only a
  * connection shows that. Other Services are not judged, because charts often declare ports that are unused.
  */
+
 import { isDeepStrictEqual } from 'node:util'
 import { SERVICES } from '../../../../lib/client/resources.ts'
 import type { ProbeResult } from '../../../../lib/domain/diagnosis/report.ts'
-import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { assess } from '../../client/diagnosis.ts'
+import { follow } from '../../client/follow.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
 import { probeEndpoints } from '../../status/probe-endpoints.ts'
@@ -17,7 +18,8 @@ import type { Change } from './change.ts'
 const PROBING_MACHINES = 2
 /** A backend without a readiness probe is ready before it listens. */
 const LISTEN_WAIT_MS = 30_000
-const RETRY_MS = 2_000
+/** Each probe runs a command on the machines. */
+const PROBE_INTERVAL_MS = 2_000
 
 /** The Services whose spec the plan changes, and that accept a connection now. */
 export async function findWorkingServices(session: Session, plan: readonly Change[]): Promise<Reference[]> {
@@ -31,15 +33,19 @@ export async function findWorkingServices(session: Session, plan: readonly Chang
 
 /** Rejects if all endpoints of the Service keep refusing connections. `untilMs` is on the monotonic clock. */
 export async function requireListener(session: Session, service: Reference, untilMs: number): Promise<void> {
-  const deadlineMs = Math.min(untilMs, performance.now() + LISTEN_WAIT_MS)
-  for (;;) {
-    const attempts = await probeService(session, service)
-    const isRefused = attempts.length > 0 && attempts.every(({ answer }) => answer === 'refused')
-    if (!isRefused) return
-    if (performance.now() >= deadlineMs) throw new Error(describeRefusal(service, attempts))
-    await sleep(systemClock, RETRY_MS, session.signal)
-    session.signal.throwIfAborted()
-  }
+  await follow(session, {
+    subject: formatReference(service),
+    read: () => probeService(session, service),
+    check: (attempts) => {
+      const isRefused = attempts.length > 0 && attempts.every(({ answer }) => answer === 'refused')
+      return isRefused ? undefined : attempts
+    },
+    timeoutMs: Math.min(untilMs - performance.now(), LISTEN_WAIT_MS),
+    onTimeout: (attempts) => {
+      throw new Error(describeRefusal(service, attempts))
+    },
+    minIntervalMs: PROBE_INTERVAL_MS,
+  })
 }
 
 function isServiceEdit({ type, before, after }: Change): boolean {

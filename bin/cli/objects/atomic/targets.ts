@@ -2,14 +2,13 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { isComposeObject } from '../../../../crds/kubernetes/compose-labels.ts'
-import { CRON_JOBS, JOBS, UNITS } from '../../../../lib/client/resources.ts'
+import { CRON_JOBS, isOfType, JOBS, UNITS } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/domain/history/content.ts'
 import { isActive } from '../../../../lib/domain/workloads/unit-state.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
 import { fieldEquals } from '../../../../lib/http/query.ts'
 import { listObjects } from '../../client/objects.ts'
 import { followChanges } from '../../client/watch.ts'
-import { asUnit } from '../../units/units.ts'
 import { type Client, hasPods, isSameType } from '../../workloads/members.ts'
 import type { JobResult, WaitTarget } from '../../workloads/wait.ts'
 import { type Change, isInfrastructure, isWorkload } from './change.ts'
@@ -22,7 +21,7 @@ export function isAwaited({ type }: Change): boolean {
 /** Follows a Job that expires until the client's signal aborts. */
 export function targetOf(client: Client, change: Change): WaitTarget {
   const { type, namespace, name, before, after } = change
-  const mustKeepRunning = before !== undefined && isSameType(type, UNITS) && isActive(asUnit(before))
+  const mustKeepRunning = before !== undefined && isOfType(before, UNITS) && isActive(before)
   const expires = isSameType(type, JOBS) && specOf(after).ttlSecondsAfterFinished !== undefined
   const result = expires ? followJob(client, change).catch(() => undefined) : undefined
   return {
