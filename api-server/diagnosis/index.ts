@@ -11,6 +11,7 @@ import { explainBackups, listBackupAges } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
 import { explainData } from './health/data.ts'
 import { explainRestoreTests } from './health/restore-test.ts'
+import { withStartup } from './health/startup.ts'
 import { forEachYielding, Indexes } from './object-index.ts'
 import type { Diagnoser, ObjectSource, Viewer } from './source.ts'
 import { View } from './view.ts'
@@ -45,7 +46,8 @@ async function assessRef(ref: ObjectRef, view: View, viewer: Viewer): Promise<As
     return unavailable(ref, 'Forbidden', 'cannot be read with your permissions')
   const object = view.get(kind, namespace, ref.name)
   if (object === undefined) return unavailable(ref, 'NotFound', 'does not exist')
-  const withBackups = await explainBackups(object, await assess(object, view), view)
+  const judged = await withStartup(object, await assess(object, view), view)
+  const withBackups = await explainBackups(object, judged, view)
   const assessment = await explainData(object, withBackups, view)
   return explainRestoreTests(object, explainAdvanceWarnings(object, assessment, view), view)
 }

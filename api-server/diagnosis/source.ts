@@ -1,4 +1,4 @@
-/** What the diagnosis needs from its host: the API server, or the CLI when the server predates the diagnosis API. */
+/** What the diagnosis needs from the API server: its objects, the caller's permissions and the servers' state. */
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import type { Cause, FleetReport, Notice, ObjectQuery, ObjectReport } from '../../lib/domain/diagnosis/report.ts'
 import type { ServerStatus } from '../../lib/domain/server-api/server-status.ts'

@@ -1,13 +1,13 @@
 /** Reports in the condition Available whether the application has returned after its transfer. Pure. */
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { AVAILABLE, type AvailabilityReason, findAvailability } from '../../crds/machine/volume-transfer.ts'
+import { judgeStartup } from '../../lib/domain/workloads/startup.ts'
 import {
   countAvailable,
   describeUnavailable,
   listClaimReplicas,
   listUnitReplicas,
   type Replica,
-  STABLE_MS,
 } from '../../lib/domain/workloads/volume-replicas.ts'
 import { findTransfer, hasReadyMachine, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { report, type Step, WAIT } from './steps.ts'
@@ -44,7 +44,9 @@ export function reportRecovery(transfer: Transfer, observed: Observed): Step | u
     const hasDeadline = verdict.reason === 'Stabilizing' || phaseAgeMs(transfer, observed) <= REPLACEMENT_TIMEOUT_MS
     return hasDeadline ? WAIT : undefined
   }
-  const lastTransitionTime = stored?.status === verdict.status ? stored.lastTransitionTime : observed.now.toISOString()
+  // Another message while stabilizing means another restart, with which the period starts over.
+  const isContinued = stored?.status === verdict.status && verdict.reason !== 'Stabilizing'
+  const lastTransitionTime = isContinued ? stored.lastTransitionTime : observed.now.toISOString()
   return report(transfer, { conditions: [{ type: AVAILABLE, ...verdict, lastTransitionTime }] })
 }
 
@@ -54,7 +56,7 @@ function assessRecovery(transfer: Transfer, observed: Observed): Verdict {
   const wasDown = before.availableReplicas === 0
   const required = wasDown ? Math.max(before.replicas, replicas.length) : before.availableReplicas
   if (required === 0) return { status: 'True', reason: 'NoWorkload', message: 'no running workload uses the data' }
-  if (countAvailable(replicas) >= required) return assessStability(transfer, observed)
+  if (countAvailable(replicas) >= required) return assessStability(transfer, replicas, observed)
 
   const unavailable = replicas.filter(({ isAvailable }) => !isAvailable)
   const problems = unavailable.slice(0, MAX_NAMED_REPLICAS).map(describeUnavailable)
@@ -73,12 +75,22 @@ function assessRecovery(transfer: Transfer, observed: Observed): Verdict {
   return { status: 'False', reason: hasFailed ? 'StartFailed' : 'Starting', message }
 }
 
-function assessStability(transfer: Transfer, { now }: Observed): Verdict {
+/** The stored condition is the memory of the judgment, so that a new leader continues it. */
+function assessStability(transfer: Transfer, replicas: readonly Replica[], { now }: Observed): Verdict {
+  const runs = replicas.filter(({ isAvailable }) => isAvailable).map(({ run }) => run)
+  const restarts = runs.reduce((sum, run) => sum + (run.hasCrashed ? run.restarts : 0), 0)
+  const afterRestarts = restarts === 0 ? '' : ` after ${restarts} ${restarts === 1 ? 'restart' : 'restarts'}`
+  const message = `checking that the application stays available${afterRestarts}`
+
   const stored = findAvailability(transfer)
-  const availableMs = stored?.reason === 'Stabilizing' ? now.getTime() - Date.parse(stored.lastTransitionTime) : 0
-  return Math.abs(availableMs) >= STABLE_MS
+  const nowMs = now.getTime()
+  const storedMs = stored?.message === message ? Date.parse(stored.lastTransitionTime) : nowMs
+  // A time in the future, from a leader whose clock is ahead, must not block the transfer.
+  const memory = { metSinceMs: nowMs - Math.abs(nowMs - storedMs) }
+  const { state } = judgeStartup(runs, { condition: 'healthy', replicas: 0, mustObserve: true }, { nowMs, memory })
+  return state === 'met'
     ? { status: 'True', reason: 'Recovered', message: 'the application is available' }
-    : { status: 'Unknown', reason: 'Stabilizing', message: 'checking that the application stays available' }
+    : { status: 'Unknown', reason: 'Stabilizing', message }
 }
 
 /** The pods or Units that use the data of any member, and are meant to keep running. */

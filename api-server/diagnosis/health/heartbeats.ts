@@ -28,3 +28,11 @@ export function findClockOffsetMs({ metadata }: Readonly<Machine>, view: View): 
   const heartbeat = view.findHeartbeat(metadata.name)
   return heartbeat?.isObserved ? Date.parse(heartbeat.lease.spec?.renewTime ?? '') - heartbeat.atMs : 0
 }
+
+/** The earliest time that the machine's clock can show now. Undefined until this server has seen a heartbeat arrive. */
+export function findMachineTimeMs(machineName: string, view: View): number | undefined {
+  const heartbeat = view.findHeartbeat(machineName)
+  const renewedMs = Date.parse(heartbeat?.lease.spec?.renewTime ?? '')
+  if (!heartbeat?.isObserved || Number.isNaN(renewedMs)) return undefined
+  return renewedMs + view.now.getTime() - heartbeat.atMs
+}

@@ -26,6 +26,7 @@ const Query = z.object({
     .array(z.object({ kind: Name, group: Name.optional(), namespace: Name.optional(), name: Name.min(1) }))
     .max(MAX_QUERIED_OBJECTS),
   detailed: z.boolean().optional(),
+  startup: z.boolean().optional(),
   attempts: z
     .array(z.object({ machine: Name, address: Name, port: z.int(), answer: z.enum(['open', 'refused', 'silent']) }))
     .max(1_000)

@@ -19,18 +19,20 @@ import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import { printable } from '../terminal/output.ts'
 import { explainOldServer } from './fleet-info.ts'
+import { callRoute, type Route } from './objects.ts'
 import type { Reference } from './reference.ts'
+import { FLEET_REPORT } from './routes.ts'
 import type { Session } from './session.ts'
 
 type Reader = Pick<Session, 'api' | 'signal'>
 
+const OBJECT_REPORT: Route<ObjectReport, ObjectQuery> = { method: 'POST', path: DIAGNOSIS_PATH }
 const EVIDENCE_TIMEOUT_MS = 4_000
 const MAX_EVIDENCE_BYTES = 2 ** 20
 
 export async function readFleetReport({ api, signal }: Reader, isServerReady = true): Promise<FleetReport> {
   const query = isServerReady ? {} : { unready: 'true' }
-  const { value } = await api.request('GET', DIAGNOSIS_PATH, { query, signal }).catch(explainOldServer({ api, signal }))
-  return value as FleetReport
+  return await callRoute(api, FLEET_REPORT, { query, signal }).catch(explainOldServer({ api, signal }))
 }
 
 /** Returns one assessment for each target, in order. An `ObjectRef` names a control plane check. */
@@ -47,10 +49,8 @@ export async function assess(
   const assessments: Assessment[] = []
   for (const batch of batches(objects, MAX_QUERIED_OBJECTS)) {
     const body = { ...options, objects: batch }
-    const { value } = await api
-      .request('POST', DIAGNOSIS_PATH, { body, signal })
-      .catch(explainOldServer({ api, signal }))
-    assessments.push(...(value as ObjectReport).assessments)
+    const report = await callRoute(api, OBJECT_REPORT, { body, signal }).catch(explainOldServer({ api, signal }))
+    assessments.push(...report.assessments)
   }
   return assessments
 }

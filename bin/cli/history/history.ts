@@ -4,22 +4,16 @@ import { age } from '../../../crds/kind/age.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import { CONFIG_HASH, PROJECT_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import {
-  type FieldChange,
-  type History,
-  REVISIONS,
-  type Revision,
-  UNDO,
-  type UndoResult,
-} from '../../../lib/client/history.ts'
+import type { FieldChange, History, Revision, UndoResult } from '../../../lib/client/history.ts'
 import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
-import { DEPLOYMENTS, JOBS, NAMESPACES, objectPath, STATEFUL_SETS } from '../../../lib/client/resources.ts'
+import { DEPLOYMENTS, JOBS, NAMESPACES, STATEFUL_SETS } from '../../../lib/client/resources.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { toYaml } from '../../../lib/encoding/yaml.ts'
 import { requireSupportedServer } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
-import { listObjects } from '../client/objects.ts'
+import { callRoute, listObjects } from '../client/objects.ts'
 import { formatReference, resolveReference } from '../client/reference.ts'
+import { historyRoute, undoRoute } from '../client/routes.ts'
 import type { Session } from '../client/session.ts'
 import { type Paint, printable } from '../terminal/output.ts'
 import { restartStuckPods } from '../workloads/stuck-pods.ts'
@@ -43,12 +37,12 @@ export async function showHistory(
   options: Options & { readonly revision?: number },
 ): Promise<void> {
   const { api, out, signal } = session
-  const { path, subject } = await locate(session, word, options)
+  const { reference, subject } = await locate(session, word, options)
   const query = { revision: options.revision?.toString() }
-  const response = await api
-    .request('GET', `${path}/${REVISIONS}`, { query, signal })
-    .catch((error: unknown) => explainUnsupported(session, error))
-  const history = response.value as History
+  const route = historyRoute(reference.type, reference.name, reference.namespace)
+  const history = await callRoute(api, route, { query, signal }).catch((error: unknown) =>
+    explainUnsupported(session, error),
+  )
   if (options.output) return out.write(serialize(history, options))
   const now = new Date()
   const blocks = history.revisions.map((revision) => formatRevision(revision, now, out.paint))
@@ -59,23 +53,23 @@ export async function showHistory(
 export async function undo(session: Session, word: string, options: UndoOptions): Promise<void> {
   const { api, out, signal } = session
   const timeoutMs = parseDurationMs(options.timeout)
-  const { reference, path, subject } = await locate(session, word, options)
+  const { reference, subject } = await locate(session, word, options)
   if (reference.type.kind === NAMESPACES.kind && options.to === undefined) await refuseProject(session, reference.name)
   const request = { body: { to: options.to }, query: { dryRun: options.dryRun ? 'All' : undefined }, signal }
-  const { value } = await api.request('POST', `${path}/${UNDO}`, request).catch((error: unknown) => {
+  const route = undoRoute(reference.type, reference.name, reference.namespace)
+  const result = await callRoute(api, route, request).catch((error: unknown) => {
     if (!isApiError(error, 422) || !isImmutableFieldChange(error)) return explainUnsupported(session, error)
     throw new Error(
       `nothing was changed: ${error.message}\nOnly a new object can have the earlier value. To find it, run: flotilla history ${subject}`,
     )
   })
-  const result = value as UndoResult
   if (options.output) await out.write(serialize(result, options))
   else await out.line(formatUndoResult(subject, result, options.dryRun === true, out.paint))
   if (options.dryRun) return
   const isStatefulSet = reference.type.kind === STATEFUL_SETS.kind && reference.type.group === STATEFUL_SETS.group
   if (isStatefulSet && result.action === 'Updated')
     await restartStuckPods(session, reference).catch(warnIfForbidden(session, 'no failed pod was restarted'))
-  if (options.wait) await awaitRollout(session, reference, timeoutMs)
+  if (options.wait) await awaitRollout(session, reference, result, timeoutMs)
   else if (startsRollout(reference, result))
     out.note(`the replaced version runs until the rollout ends; check it with: flotilla status ${subject}`)
 }
@@ -111,8 +105,7 @@ const OUTCOMES: Readonly<Record<UndoResult['action'], string>> = {
 
 async function locate({ api, signal }: Session, word: string, { namespace = api.namespace }: Options) {
   const reference = await resolveReference({ api: { ...api, namespace }, signal }, word)
-  const path = objectPath(reference.type, reference.name, reference.namespace)
-  return { reference, path, subject: formatReference(reference) }
+  return { reference, subject: formatReference(reference) }
 }
 
 /** Aggregated APIs do not have these subresources. */

@@ -3,15 +3,13 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { UndoResult } from '../../../lib/client/history.ts'
 import { DAEMON_SETS, DEPLOYMENTS, PODS, STATEFUL_SETS, UNITS } from '../../../lib/client/resources.ts'
 import { isOnLostMachine, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
+import { follow } from '../client/follow.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
-import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { CommandFailure } from '../terminal/failure.ts'
-import { hasPods, isSameType, readMembers } from '../workloads/members.ts'
+import { hasPods, isSameType, readPods } from '../workloads/members.ts'
 import { deadlineAfter, explainFailure, waitUntilHealthy } from '../workloads/wait.ts'
-
-const POLL_MS = 200
 
 export function startsRollout({ type }: Reference, { action, changes }: UndoResult): boolean {
   const hasRollouts = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, UNITS].some((each) => isSameType(each, type))
@@ -19,24 +17,33 @@ export function startsRollout({ type }: Reference, { action, changes }: UndoResu
 }
 
 /** Rejects with the cause if the object fails, or at the timeout. */
-export async function awaitRollout(session: Session, reference: Reference, timeoutMs: number): Promise<void> {
+export async function awaitRollout(
+  session: Session,
+  reference: Reference,
+  { action }: UndoResult,
+  timeoutMs: number,
+): Promise<void> {
   const untilMs = deadlineAfter(timeoutMs)
-  const failure = await waitUntilHealthy(session, [reference], { untilMs, stableMs: 0 })
+  // A Unit restarts in place, which its recorded times may not show.
+  const countsUptime = action === 'Unchanged' || !isSameType(reference.type, UNITS)
+  const failure = await waitUntilHealthy(session, [reference], { untilMs, stableMs: STABILITY_PERIOD_MS, countsUptime })
   if (failure) throw new CommandFailure([await explainFailure(session, failure)])
   if (hasPods(reference.type)) await awaitReplacedPods(session, reference, untilMs)
 }
 
 /** A workload's status omits terminating pods, which still serve their open connections. */
 async function awaitReplacedPods(session: Session, workload: Reference, untilMs: number): Promise<void> {
-  const { out, signal } = session
-  for (let checks = 0; ; checks++) {
-    const pods = (await retryTransient(signal, () => readMembers(session, workload), { untilMs })) as Pod[]
-    const stopping = pods.find((pod) => pod.metadata.deletionTimestamp && !isTerminal(pod) && !isOnLostMachine(pod))
-    if (stopping === undefined) return
-    const pod = formatReference({ ...workload, type: PODS, name: stopping.metadata.name })
-    if (performance.now() >= untilMs) throw new Error(`timed out: ${pod} has not stopped; run "flotilla why ${pod}"`)
-    if (checks === 0) out.note('  waiting until the replaced pods have stopped')
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
-  }
+  const isStopping = (pod: Pod): boolean =>
+    pod.metadata.deletionTimestamp !== undefined && !isTerminal(pod) && !isOnLostMachine(pod)
+  await follow(session, {
+    subject: formatReference(workload),
+    read: async () => (await readPods(session, workload)).filter(isStopping),
+    check: (stopping) => stopping.length === 0 || undefined,
+    describe: () => '  waiting until the replaced pods have stopped',
+    timeoutMs: untilMs - performance.now(),
+    onTimeout: ([first]) => {
+      const pod = formatReference({ ...workload, type: PODS, name: first?.metadata.name ?? '' })
+      throw new Error(`timed out: ${pod} has not stopped; run "flotilla why ${pod}"`)
+    },
+  })
 }

@@ -1,21 +1,19 @@
 /** `flotilla cat`: prints stored units in the format of `systemctl cat`, without contacting machines. */
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { UNITS } from '../../../lib/client/resources.ts'
 import { withNewline } from '../../../lib/domain/manifests/unit-file.ts'
-import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
-import { asUnit, unitNameOf } from './units.ts'
+import { readUnit, unitNameOf } from './units.ts'
 
 export async function cat(session: Session, words: readonly string[], { output }: OutputOptions): Promise<void> {
   const { api, out, signal } = session
-  const readUnit = async (word: string) => asUnit(await readObject(api, UNITS, unitNameOf(word), { signal }))
+  const read = (word: string) => readUnit(api, unitNameOf(word), signal)
   if (output === 'json') {
-    const units = await Promise.all(words.map(readUnit))
+    const units = await Promise.all(words.map(read))
     return await out.json(units.map(describeFiles))
   }
   for (const [at, word] of words.entries())
-    await out.write(`${at > 0 ? '\n' : ''}${fileTexts(await readUnit(word)).join('\n')}`)
+    await out.write(`${at > 0 ? '\n' : ''}${fileTexts(await read(word)).join('\n')}`)
 }
 
 function describeFiles({ metadata, spec }: Readonly<Unit>) {

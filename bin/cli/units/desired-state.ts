@@ -4,16 +4,16 @@ import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
-import { objectPath, UNITS } from '../../../lib/client/resources.ts'
+import { UNITS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import type { Api } from '../client/api.ts'
-import { readObject } from '../client/objects.ts'
+import { aborted } from '../../../lib/time/clock.ts'
+import { follow } from '../client/follow.ts'
+import { patchObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { trackMissingState, warnOfLostState } from './missing-state.ts'
 import { checkRestartResult, runUnitAction } from './unit-actions.ts'
-import { asUnit, instancesOf, unitNameOf } from './units.ts'
+import { instancesOf, readUnit, unitNameOf } from './units.ts'
 
 export type DesiredState = Unit['spec']['desiredState']
 
@@ -23,8 +23,6 @@ export interface DesiredStateOptions {
   readonly wait: boolean
 }
 
-const POLL_INTERVAL_MS = 150
-const MERGE = 'application/merge-patch+json'
 const FINISHED = 'has finished'
 const DONE: Readonly<Record<DesiredState, string>> = { launched: 'runs', loaded: 'is loaded', inactive: 'is unloaded' }
 /** Reasons that further waiting cannot change. */
@@ -46,18 +44,15 @@ export async function setDesiredState(
   const patched: Readonly<Unit>[] = []
   for (const name of words.map(unitNameOf)) {
     const body = { spec: { desiredState: state } }
-    const options = { body, contentType: MERGE, signal }
-    const { value } = await api.request('PATCH', `${objectPath(UNITS, name)}?fieldManager=flotilla`, options)
-    const unit = asUnit(value as Unit)
+    const unit = await patchObject(api, UNITS, name, { body, query: { fieldManager: 'flotilla' }, signal })
     if (isMirror(unit))
       throw new Error(`${name} runs from a file on ${unit.spec.machineName}: change or remove it there`)
     patched.push(unit)
   }
   const revived = await startStoppedUnits(session, state === 'launched' ? patched : [], wait)
   if (!wait) return 0
-  const untilMs = performance.now() + timeoutMs
   const results = await Promise.all(
-    patched.map((unit) => revived.get(unit.metadata.name) ?? follow(api, unit, untilMs, signal)),
+    patched.map((unit) => revived.get(unit.metadata.name) ?? awaitConvergence(session, unit, timeoutMs)),
   )
   for (const { name, isConverged, text } of results) {
     if (isConverged) await out.line(text)
@@ -97,7 +92,7 @@ async function startStoppedUnits(
     return [name, { name, isConverged: why === undefined, text }]
   }
   const starts = Promise.all(each.flat().filter(isDead).map(start))
-  if (!wait) await Promise.race([starts, sleep(systemClock, BEGIN_MS, signal)])
+  if (!wait) await Promise.race([starts, aborted(AbortSignal.timeout(BEGIN_MS))])
   return wait ? new Map(await starts) : new Map()
 }
 
@@ -109,20 +104,23 @@ function isDead({ metadata, spec, status }: Readonly<Unit>): boolean {
   return isCurrent && isAtRest && spec.desiredState === 'launched' && status?.currentState === 'launched'
 }
 
-async function follow(api: Api, patched: Readonly<Unit>, untilMs: number, signal: AbortSignal): Promise<Result> {
+function awaitConvergence(session: Session, patched: Readonly<Unit>, timeoutMs: number): Promise<Result> {
+  const { api, signal } = session
   const { name, generation = 0 } = patched.metadata
   const findMissingState = trackMissingState(api, signal)
-  for (;;) {
-    const unit = asUnit(await readObject(api, UNITS, name, { signal }))
-    const verdict = checkConvergence(unit, generation)
-    if (verdict !== undefined) return { name, ...verdict }
-    const missingState = needsState(unit) ? await findMissingState(unit) : undefined
-    if (missingState !== undefined) return { name, isConverged: false, text: missingState }
-    if (performance.now() > untilMs)
-      return { name, isConverged: false, text: `timed out waiting for ${name}: ${describeLastStatus(unit)}` }
-    await sleep(systemClock, POLL_INTERVAL_MS, signal)
-    signal.throwIfAborted()
-  }
+  const failWith = (text: string): Result => ({ name, isConverged: false, text })
+  return follow(session, {
+    subject: name,
+    read: () => readUnit(api, name, signal),
+    check: async (unit) => {
+      const verdict = checkConvergence(unit, generation)
+      if (verdict !== undefined) return { name, ...verdict }
+      const missingState = needsState(unit) ? await findMissingState(unit) : undefined
+      return missingState === undefined ? undefined : failWith(missingState)
+    },
+    timeoutMs,
+    onTimeout: (unit) => failWith(`timed out waiting for ${name}: ${describeLastStatus(unit)}`),
+  })
 }
 
 /** An agent neither starts nor installs a unit without its state, but it does stop one. */

@@ -3,8 +3,6 @@
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ACTIVE } from '../../../crds/unit/unit-conditions.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import { objectPath, UNITS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { formatOperation } from '../../../lib/domain/diagnosis/report.ts'
 import { describeRestartProgress, restartOperation } from '../../../lib/domain/diagnosis/restart.ts'
@@ -18,37 +16,36 @@ import {
   type SetAction,
 } from '../../../lib/domain/workloads/unit-restart-request.ts'
 import { isExitedOrSkipped, isUnitAvailable } from '../../../lib/domain/workloads/unit-state.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { explainOldServer, hasFeature } from '../client/fleet-info.ts'
-import { retryTransient } from '../client/retry.ts'
+import { follow, type Wait } from '../client/follow.ts'
+import { callRoute } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { deadlineAfter } from '../workloads/wait.ts'
 import { trackMissingState } from './missing-state.ts'
-import { actOnEach, formatFailure, formatSuccess, listTargets } from './unit-actions.ts'
+import {
+  actionRoute,
+  actOnEach,
+  formatFailure,
+  formatSuccess,
+  listTargets,
+  type RestartLimits,
+} from './unit-actions.ts'
 import { instancesOf, readUnit } from './units.ts'
 
-const POLL_MS = 250
-
-/** Returns whether the unit is available again. `timeoutMs` applies to each instance. */
-export async function restartUnit(session: Session, name: string, timeoutMs: number): Promise<boolean> {
+/** Returns whether the unit is available again. The controller of a set applies the set's own `minReadySeconds`. */
+export async function restartUnit(session: Session, name: string, limits: RestartLimits): Promise<boolean> {
   const { api, out, signal } = session
   const unit = await readUnit(api, name, signal)
   const targets = await listTargets(session, unit)
   // Agents do not start a unit that is only loaded, such as the service of a socket, so a stamp would not restart it.
   if (!isParent(unit) || unit.spec.desiredState !== 'launched')
-    return await restartDirectly(session, unit, targets, timeoutMs)
+    return await restartDirectly(session, unit, targets, limits)
 
   if (isRestartAdvancing(unit)) out.note(`${name} is already restarting: ${describeRestartProgress(unit)}`)
   const requested = isRestartAdvancing(unit)
     ? unit
     : await postAction(session, name, 'restart').catch(explainOldServer(session))
-  try {
-    return await follow(session, requested, targets, timeoutMs)
-  } catch (error) {
-    if (!isApiError(error, 404)) out.note(describeContinuation(requested))
-    throw error
-  }
+  return await followRestart(session, requested, targets, limits.timeoutMs)
 }
 
 /** An instance that is already restarting finishes doing so. */
@@ -66,7 +63,7 @@ async function restartDirectly(
   session: Session,
   unit: Readonly<Unit>,
   targets: readonly Readonly<Unit>[],
-  timeoutMs: number,
+  limits: RestartLimits,
 ): Promise<boolean> {
   if (isParent(unit) && maxUnavailableOf(unit.spec.maxUnavailable, targets.length) === 0)
     throw new Error(`${unit.metadata.name} has maxUnavailable 0, which blocks restarts: restart its instances by name`)
@@ -74,16 +71,15 @@ async function restartDirectly(
     const [refusal] = targets.flatMap((target) => findRestartRefusal(target) ?? [])
     if (refusal !== undefined) throw new Error(refusal)
   }
-  return await actOnEach(session, targets, 'restart', timeoutMs)
+  return await actOnEach(session, targets, 'restart', limits)
 }
 
 async function postAction({ api, signal }: Session, name: string, action: SetAction): Promise<Readonly<Unit>> {
-  const { value } = await api.request('POST', `${objectPath(UNITS, name)}/action`, { query: { do: action }, signal })
-  return value as Unit
+  return await callRoute(api, actionRoute<Unit>(name), { query: { do: action }, signal })
 }
 
 /** Prints each instance once it is available again. `before` are the instances before the request. */
-async function follow(
+async function followRestart(
   session: Session,
   requested: Readonly<Unit>,
   before: readonly Readonly<Unit>[],
@@ -94,39 +90,39 @@ async function follow(
   const stamp = requested.status?.restart?.requestedAt
   const reported = new Set<string>()
   const findMissingState = trackMissingState(api, signal)
-  let untilMs = deadlineAfter(timeoutMs)
   let isSuccess = true
-  for (;;) {
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
-    const set = await retryTransient(signal, () => readUnit(api, name, signal), { untilMs })
+  const failWith = (message: string): boolean => {
+    out.note(message)
+    return false
+  }
+  const check = async (set: Readonly<Unit>, wait: Wait): Promise<boolean | undefined> => {
     const restart = set.status?.restart
-    if (restart === undefined || restart.requestedAt !== stamp) {
-      out.note(`error: the restart of ${name} was replaced or removed: flotilla status ${name}`)
-      return false
-    }
+    if (restart === undefined || restart.requestedAt !== stamp)
+      return failWith(`error: the restart of ${name} was replaced or removed: flotilla status ${name}`)
     if (restart.restartedReplicas > reported.size) {
-      const instances = await retryTransient(signal, () => instancesOf(api, set, signal), { untilMs })
+      const instances = await instancesOf(api, set, signal)
       const stamped = instances.filter((unit) => readRestartStamp(unit.spec) === stamp)
       const restarted = stamped.filter((unit) => isUnitAvailable(unit) || isBetweenRuns(unit))
       const unreported = restarted.filter(({ metadata }) => !reported.has(metadata.name))
       for (const instance of unreported.slice(0, restart.restartedReplicas - reported.size)) {
         if (!(await reportInstance(session, instance, before))) isSuccess = false
         reported.add(instance.metadata.name)
-        untilMs = deadlineAfter(timeoutMs)
+        wait.restartTimeout()
       }
     }
     if (restart.phase === 'Complete') return isSuccess
-    if (!isRestartAdvancing(set) || performance.now() >= untilMs) {
-      out.note(describeIncomplete(set))
-      return false
-    }
-    const missingState = await retryTransient(signal, () => findMissingState(set), { untilMs })
-    if (missingState !== undefined) {
-      out.note(`error: ${missingState}\n${describeContinuation(set)}`)
-      return false
-    }
+    if (!isRestartAdvancing(set)) return failWith(describeIncomplete(set))
+    const missingState = await findMissingState(set)
+    return missingState === undefined ? undefined : failWith(`error: ${missingState}\n${describeContinuation(set)}`)
   }
+  return await follow(session, {
+    subject: `the restart of ${name}`,
+    read: () => readUnit(api, name, signal),
+    check,
+    timeoutMs: timeoutMs === 0 ? undefined : timeoutMs,
+    onTimeout: (set) => failWith(describeIncomplete(set)),
+    continuation: restartOperation(requested),
+  })
 }
 
 /** Returns false for an instance that has exited or was skipped, as it had been before the restart. */

@@ -5,19 +5,26 @@ import { isParent } from '../../../crds/unit/unit-set.ts'
 import { objectPath, UNITS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { type ActionResponse, describeInactiveReason } from '../../../lib/domain/agent-api/observed-unit.ts'
-import { failure, isUnitAvailable } from '../../../lib/domain/workloads/unit-state.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { toUnitRun } from '../../../lib/domain/workloads/runs.ts'
+import { STABILITY_PERIOD_MS, type StartupGoal } from '../../../lib/domain/workloads/startup.ts'
+import { failure } from '../../../lib/domain/workloads/unit-state.ts'
 import { type Api, describeFailure } from '../client/api.ts'
-import { retryTransient } from '../client/retry.ts'
+import { callRoute, type Route } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
+import { followStartup, trackStartup } from '../workloads/startup.ts'
 import { deadlineAfter } from '../workloads/wait.ts'
 import { holderOf, instancesOf, readUnit, unitNameOf } from './units.ts'
 
 type Verb = 'restart' | 'reload'
 type ProcessState = NonNullable<Unit['status']>['systemd']
 
-const POLL_MS = 250
+/** Both apply to each unit. */
+export interface RestartLimits {
+  /** For becoming available. 0 means no limit. */
+  readonly timeoutMs: number
+  readonly stableMs: number
+}
 
 /** Returns 1 if a unit failed to reload. */
 export async function reload(session: Session, words: readonly string[]): Promise<number> {
@@ -40,16 +47,16 @@ export async function listTargets({ api, out, signal }: Session, unit: Readonly<
   return placed
 }
 
-/** Acts on one unit at a time, and returns false at the first failure. `timeoutMs` limits each wait for readiness. */
+/** Acts on one unit at a time, and returns false at the first failure. With `limits`, waits until each is up. */
 export async function actOnEach(
   session: Session,
   units: readonly Readonly<Unit>[],
   verb: Verb,
-  timeoutMs = 0,
+  limits?: RestartLimits,
 ): Promise<boolean> {
   const { out, signal } = session
   for (const [index, unit] of units.entries()) {
-    const { refused, before, after } = await actOnUnit(session, unit, verb, timeoutMs)
+    const { refused, before, after } = await actOnUnit(session, unit, verb, limits)
     signal.throwIfAborted()
     if (refused !== undefined) {
       const skipped = units.length - index - 1
@@ -67,38 +74,55 @@ async function actOnUnit(
   session: Session,
   unit: Readonly<Unit>,
   verb: Verb,
-  timeoutMs: number,
+  limits: RestartLimits | undefined,
 ): Promise<ActionResponse> {
   try {
     const response = await runUnitAction(session.api, unit.metadata.name, { do: verb }, session.signal)
     const answer = { ...response, ...checkRestartResult(response) }
-    if (verb === 'reload' || answer.refused !== undefined || !unit.spec.readinessProbe) return answer
-    return { ...answer, ...(await waitUntilReady(session, unit, answer, deadlineAfter(timeoutMs))) }
+    const hasProcess = unit.spec.desiredState === 'launched' && Boolean(answer.after?.mainPID)
+    if (limits === undefined || answer.refused !== undefined || !(hasProcess || unit.spec.readinessProbe)) return answer
+    const refused = await waitUntilUp(session, unit, answer, limits)
+    return refused === undefined ? answer : { ...answer, refused }
   } catch (error) {
     return { refused: describeFailure(error) }
   }
 }
 
-/** Empty once the new process passes its readiness probe. `previous` is the unit before the restart. */
-async function waitUntilReady(
-  { api, signal }: Session,
+/** Returns the cause unless the new process becomes available and stays so. `previous` is the unit before the restart. */
+async function waitUntilUp(
+  session: Session,
   previous: Readonly<Unit>,
   { before }: ActionResponse,
-  untilMs: number,
-): Promise<Pick<ActionResponse, 'refused'>> {
+  { timeoutMs, stableMs }: RestartLimits,
+): Promise<string | undefined> {
   const { name, resourceVersion } = previous.metadata
-  for (;;) {
-    const unit = await retryTransient(signal, () => readUnit(api, name, signal), { untilMs })
+  const hasProbe = previous.spec.readinessProbe !== undefined
+  const goal: StartupGoal = { condition: 'healthy', replicas: 1, periodMs: stableMs, mustObserve: true }
+  const judge = trackStartup()
+  const startMs = performance.now()
+  const read = async () => {
+    const unit = await readUnit(session.api, name, session.signal)
     // The restart does not change the generation, and the status may still describe the previous process.
     const isPreviousProcess = Boolean(before?.mainPID) && unit.status?.systemd?.mainPID === before?.mainPID
-    if (!isPreviousProcess && isUnitAvailable(unit)) return {}
-    const cause = unit.metadata.resourceVersion === resourceVersion ? undefined : failure(unit)
-    if (cause !== undefined) return { refused: cause }
-    const probeResult = findCondition(unit.status?.conditions, READY)?.message ?? 'no result'
-    if (performance.now() >= untilMs) return { refused: `timed out waiting for its readiness probe: ${probeResult}` }
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
+    // A process that fails like the previous one may leave the status as it was.
+    const isReported =
+      unit.metadata.resourceVersion !== resourceVersion || performance.now() - startMs > STABILITY_PERIOD_MS
+    const run = toUnitRun(unit)
+    const hasFinished = run.state === 'completed' || (run.state === 'exited' && !hasProbe)
+    const cause = isReported && !hasFinished ? failure(unit) : undefined
+    const isBlocked = isPreviousProcess || !isReported || cause !== undefined
+    return { unit, cause, startup: judge([run], goal, isBlocked) }
   }
+  const { unit, cause, startup } = await followStartup(session, {
+    subject: name,
+    read,
+    untilMs: deadlineAfter(timeoutMs),
+    isFinal: (state) => state.cause !== undefined,
+  })
+  if (cause !== undefined || startup.state === 'met') return cause
+  if (startup.memory.hasRelapsed) return 'it did not stay up before the timeout'
+  const probeResult = findCondition(unit.status?.conditions, READY)?.message ?? 'no result'
+  return hasProbe ? `timed out waiting for its readiness probe: ${probeResult}` : 'timed out waiting for its status'
 }
 
 /** Empty if the unit runs or completed successfully. Older agents do not report why a unit stopped. */
@@ -131,12 +155,12 @@ export async function runUnitAction(
   query: Readonly<Record<string, string>>,
   signal: AbortSignal,
 ): Promise<ActionResponse> {
-  const path = objectPath(UNITS, unit)
-  const { value } = await api.request('POST', `${path}/action?${new URLSearchParams(query)}`, {
-    timeoutMs: TIMEOUT_MS,
-    signal,
-  })
-  return value as ActionResponse
+  return await callRoute(api, actionRoute<ActionResponse>(unit), { query, timeoutMs: TIMEOUT_MS, signal })
+}
+
+/** The agent answers for a single unit. For a set, the server answers with the set. */
+export function actionRoute<Result extends ActionResponse | Unit>(name: string): Route<Result> {
+  return { method: 'POST', path: `${objectPath(UNITS, name)}/action` }
 }
 
 export interface KillOptions {

@@ -1,5 +1,4 @@
 /** Unit name resolution, location and set membership. */
-import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { checkUnitName } from '../../../crds/unit/unit-name.ts'
 import { parentUid } from '../../../crds/unit/unit-set.ts'
@@ -19,18 +18,11 @@ export function isInstanceOf(unit: Readonly<Unit>, { metadata }: Readonly<Unit>)
 /** In the order of their names, `web@2` before `web@10`. */
 export async function instancesOf(api: Api, set: Readonly<Unit>, signal: AbortSignal): Promise<Readonly<Unit>[]> {
   const { items } = await listObjects(api, UNITS, { signal })
-  return items
-    .map(asUnit)
-    .filter((unit) => isInstanceOf(unit, set))
-    .toSorted(byName)
+  return items.filter((unit) => isInstanceOf(unit, set)).toSorted(byName)
 }
 
 export async function readUnit(api: Api, name: string, signal: AbortSignal): Promise<Readonly<Unit>> {
-  return asUnit(await readObject(api, UNITS, name, { signal }))
-}
-
-export function asUnit(object: ApiObject | Readonly<Record<string, unknown>>): Readonly<Unit> {
-  return object as unknown as Readonly<Unit>
+  return await readObject(api, UNITS, name, { signal })
 }
 
 export function byName(one: Readonly<Unit>, other: Readonly<Unit>): number {

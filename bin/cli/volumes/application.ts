@@ -8,6 +8,7 @@ import {
   type VolumeTransfer,
   wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
+import { RELAPSE_FACTOR, STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
 import { follow } from '../client/follow.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
@@ -17,7 +18,7 @@ import { transferSubject } from './transfers.ts'
 /** An application that was down may have a fault that no data repairs, so it does not get the whole timeout. */
 const MAX_WAIT_IF_DOWN_MS = 60_000
 /** How long after the timeout the controller may take for its first report, or to confirm a recovery. */
-const VERDICT_GRACE_MS = 10_000
+const VERDICT_GRACE_MS = RELAPSE_FACTOR * STABILITY_PERIOD_MS + 8_000
 
 /**
  * Waits for the condition Available of one application's transfers, which have succeeded. Resolves with false, after

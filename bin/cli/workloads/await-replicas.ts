@@ -1,10 +1,9 @@
 /** Waits for replicas that were restarted, or have moved to another machine. */
 
-import { describeUnavailable, type Replica, STABLE_MS } from '../../../lib/domain/workloads/volume-replicas.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { describeUnavailable, type Replica } from '../../../lib/domain/workloads/volume-replicas.ts'
 import type { Session } from '../client/session.ts'
-import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
+import { followStartup, trackStartup } from './startup.ts'
 
 interface Wait {
   readonly read: () => Promise<Replica[]>
@@ -12,28 +11,23 @@ interface Wait {
   readonly timeoutMs: number
 }
 
-const POLL_MS = 500
-
-/** Resolves with the replicas when they have stayed done, or are not done after the timeout. */
-export async function awaitReplicas({ signal }: Session, wait: Wait): Promise<Replica[]> {
-  const deadlineMs = performance.now() + wait.timeoutMs
-  let doneSinceMs: number | undefined
-  for (;;) {
-    const replicas = await wait.read().catch((error: unknown) => {
-      if (signal.aborted || !isTransientError(error) || performance.now() >= deadlineMs) throw error
-      return undefined
-    })
-    const nowMs = performance.now()
-    if (replicas && wait.isDone(replicas)) {
-      doneSinceMs ??= nowMs
-      if (nowMs - doneSinceMs >= STABLE_MS) return replicas
-    } else {
-      doneSinceMs = undefined
-      if (replicas && nowMs >= deadlineMs) return replicas
-    }
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
+/** Resolves with the replicas when they have stayed done, or at the timeout. One that restarted last is unavailable. */
+export async function awaitReplicas(session: Session, wait: Wait): Promise<Replica[]> {
+  const judge = trackStartup()
+  const read = async () => {
+    const replicas = await wait.read()
+    const runs = replicas.map(({ run }) => run)
+    // A replacement may not exist yet.
+    const startup = judge(runs, { condition: 'healthy', replicas: 0, mustObserve: true }, !wait.isDone(replicas))
+    return { replicas, startup }
   }
+  const untilMs = performance.now() + wait.timeoutMs
+  const { replicas, startup } = await followStartup(session, { subject: 'the replicas', read, untilMs })
+  return replicas.map((replica) =>
+    replica.isAvailable && startup.relapsed.includes(replica.name)
+      ? { ...replica, isAvailable: false, problem: `has restarted on ${replica.machineName}` }
+      : replica,
+  )
 }
 
 export function noteUnavailable({ out }: Session, prefix: string, replicas: readonly Replica[]): void {

@@ -6,7 +6,7 @@ import { isReady } from '../../../lib/domain/workloads/pod-state.ts'
 import { isCountedAsActive } from '../../../lib/domain/workloads/replacement.ts'
 import { readObject } from '../client/objects.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
-import { type Client, isSameType, readMembers } from './members.ts'
+import { type Client, isSameType, readPods } from './members.ts'
 
 export interface ExecTarget {
   readonly pod: Pod
@@ -26,10 +26,9 @@ export async function findExecTarget(
   const { type, name, namespace } = reference
   const isPod = isSameType(type, PODS)
   // A named pod needs no permission to list pods.
-  const members = isPod
+  const pods = isPod
     ? [await readObject(client.api, PODS, name, { namespace, signal: client.signal })]
-    : await readMembers(client, reference)
-  const pods = members.filter(({ kind }) => kind === PODS.kind) as Pod[]
+    : await readPods(client, reference)
   const target = chooseExecTarget(pods, container)
   if (target) return target
   const subject = formatReference(reference)

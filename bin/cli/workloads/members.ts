@@ -3,14 +3,24 @@
 import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { selectorText } from '../../../crds/kubernetes/shared/columns.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
-import { JOBS, PODS, REPLICA_SETS, type ResourceType, UNITS, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
+import {
+  isOfType,
+  JOBS,
+  PODS,
+  REPLICA_SETS,
+  type ResourceType,
+  UNITS,
+  WORKLOAD_TYPES,
+} from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { listObjects, readObject, readObjectIfExists, type Selection } from '../client/objects.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
-import { asUnit, isInstanceOf } from '../units/units.ts'
+import { isInstanceOf } from '../units/units.ts'
 
 export type Client = Pick<Session, 'api' | 'signal'>
 
@@ -43,14 +53,14 @@ export async function selectMembers(client: Client, reference: Reference): Promi
   if (isCore('Service')) return selectBackends(reference, object)
   if (isCore('Namespace')) return [{ type: PODS, query: { namespace: name }, matches: () => true }]
   // Instances are identified only by owner reference, which no selector matches.
-  if (type.kind === UNITS.kind && isParent(asUnit(object)))
-    return [{ type: UNITS, query: {}, matches: (other) => isInstanceOf(asUnit(other), asUnit(object)) }]
+  if (isOfType(object, UNITS) && isParent(object))
+    return [{ type: UNITS, query: {}, matches: (other) => isOfType(other, UNITS) && isInstanceOf(other, object) }]
   const query = { namespace, fieldSelector: fieldEquals('metadata.name', name) }
   return [{ type, query, matches: () => true, isSingle: true }]
 }
 
 export function selectUnitsByLabel(labelSelector: string): Members {
-  return { type: UNITS, query: { labelSelector }, matches: (unit) => !isParent(asUnit(unit)) }
+  return { type: UNITS, query: { labelSelector }, matches: (unit) => isOfType(unit, UNITS) && !isParent(unit) }
 }
 
 export async function listMembers(
@@ -64,9 +74,14 @@ export async function listMembers(
 }
 
 /** Returns the current pods and units of an object. */
-export async function readMembers(client: Client, reference: Reference): Promise<ApiObject[]> {
+export async function readMembers(client: Client, reference: Reference): Promise<(Pod | Unit)[]> {
   const lists = await Promise.all((await selectMembers(client, reference)).map((each) => listMembers(client, each)))
-  return lists.flatMap(({ items }) => items)
+  return lists.flatMap(({ items }) => items).filter((item) => isOfType(item, PODS) || isOfType(item, UNITS))
+}
+
+/** Returns the current pods of an object. */
+export async function readPods(client: Client, reference: Reference): Promise<Pod[]> {
+  return (await readMembers(client, reference)).filter((member) => isOfType(member, PODS))
 }
 
 /** Maps the UID of each ReplicaSet or Job to that of its controller. Empty for kinds that own their pods directly. */

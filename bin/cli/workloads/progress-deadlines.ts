@@ -1,6 +1,5 @@
 /** Detects Deployments that miss their progress deadline, which the diagnosis omits while a pod is the cause. */
 
-import type { Deployment } from '../../../crds/kubernetes/index.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { DEPLOYMENTS } from '../../../lib/client/resources.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
@@ -41,7 +40,7 @@ async function readMissTimes(
     const found = await readObjectIfExists(api, DEPLOYMENTS, name, { namespace, signal }).catch(
       warnIfForbidden({ out }, 'the progress deadline is not checked'),
     )
-    const { conditions = [] } = (found as Deployment | undefined)?.status ?? {}
+    const { conditions = [] } = found?.status ?? {}
     const miss = conditions.find(({ reason }) => reason === 'ProgressDeadlineExceeded')
     if (miss) times.set(formatReference(target), miss.lastTransitionTime ?? '')
   })

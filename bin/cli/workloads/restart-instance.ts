@@ -1,7 +1,8 @@
 /** Restarts one pod or unit that a revert has left broken. */
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { objectPath, PODS } from '../../../lib/client/resources.ts'
+import { PODS } from '../../../lib/client/resources.ts'
 import { describeFailure } from '../client/api.ts'
+import { deleteObject } from '../client/objects.ts'
 import { formatReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
@@ -19,7 +20,7 @@ export async function restartInstance(
   out.note(`  restarting ${label}, because ${reason}`)
   try {
     if (type !== PODS) await runUnitAction(api, name, { do: 'restart' }, signal)
-    else await api.request('DELETE', objectPath(PODS, name, namespace), { body: { preconditions: { uid } }, signal })
+    else await deleteObject(api, PODS, name, { namespace, preconditions: { uid }, signal })
   } catch (error) {
     if (signal.aborted || isTransientError(error)) throw error
     if (!isApiError(error, 404, 409)) out.note(`  ${label} was not restarted: ${describeFailure(error)}`)

@@ -1,7 +1,6 @@
 /** `flotilla restart`: restarts units in place, and replaces pods without exceeding what their workload allows. */
 
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
-import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
@@ -9,6 +8,7 @@ import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import {
   DAEMON_SETS,
   DEPLOYMENTS,
+  isOfType,
   objectPath,
   PODS,
   REPLICA_SETS,
@@ -18,14 +18,15 @@ import {
 } from '../../../lib/client/resources.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import { isCountedAsActive } from '../../../lib/domain/workloads/replacement.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { readObject } from '../client/objects.ts'
+import { STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
+import { follow } from '../client/follow.ts'
+import { callRoute, patchObject, type Route, readObject } from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import { formatReference, parseReference, type Reference, resolveKindWord } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { cancelRestart, restartUnit } from '../units/restart.ts'
-import { readMembers } from './members.ts'
+import { readPods } from './members.ts'
 import { deadlineAfter, printFailure, waitUntilHealthy } from './wait.ts'
 
 interface RestartOptions {
@@ -33,6 +34,12 @@ interface RestartOptions {
   /** For each workload, pod or instance of a unit. */
   readonly timeout: string
   readonly cancel?: boolean
+}
+
+interface Limits {
+  /** On the monotonic clock. */
+  readonly untilMs: number
+  readonly stableMs: number
 }
 
 interface WorkloadSpec {
@@ -46,9 +53,6 @@ export const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt'
 /** The kinds that replace a deleted pod. */
 const POD_OWNERS = [REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS]
 const RESTARTABLE: readonly ResourceType[] = [UNITS, PODS, DEPLOYMENTS, ...POD_OWNERS]
-/** Long enough to catch a program that fails immediately. */
-const STABLE_MS = 2_000
-const POLL_MS = 500
 
 /** Stops at the first object that does not come back, and returns 1. */
 export async function restart(session: Session, words: readonly string[], options: RestartOptions): Promise<number> {
@@ -62,10 +66,15 @@ export async function restart(session: Session, words: readonly string[], option
 }
 
 /** Returns whether the object is available again. If it is not, the cause has been printed. */
-export function restartObject(session: Session, reference: Reference, timeoutMs: number): Promise<boolean> {
+export function restartObject(
+  session: Session,
+  reference: Reference,
+  timeoutMs: number,
+  stableMs = STABILITY_PERIOD_MS,
+): Promise<boolean> {
   return reference.type === UNITS
-    ? restartUnit(session, reference.name, timeoutMs)
-    : restartPods(session, reference, deadlineAfter(timeoutMs))
+    ? restartUnit(session, reference.name, { timeoutMs, stableMs })
+    : restartPods(session, reference, { untilMs: deadlineAfter(timeoutMs), stableMs })
 }
 
 export function toRestartPermission({ type, namespace, name }: Reference): Permission {
@@ -100,41 +109,42 @@ function parseRestartable(word: string, namespace: string): Reference {
   throw new Error(`cannot restart ${word}: ${hint}`)
 }
 
-async function restartPods(session: Session, reference: Reference, untilMs: number): Promise<boolean> {
+async function restartPods(session: Session, reference: Reference, limits: Limits): Promise<boolean> {
   const { api, out, signal } = session
   const { type, namespace, name } = reference
   const label = formatReference(reference)
   const object = await readObject(api, type, name, { namespace, signal })
-  if (type === PODS) return await replacePod(session, object as Pod, ownerOf(object, label), untilMs)
+  if (isOfType(object, PODS)) return await replacePod(session, object, ownerOf(object, label), limits)
   const { paused, updateStrategy, minReadySeconds = 0 } = object.spec as WorkloadSpec
   if (paused) throw new Error(`${label} is paused: kubectl -n ${namespace} rollout resume deployment/${name}`)
   const pods = await readActivePods(session, reference)
   // A template change would not reach all pods of these.
   if (type === REPLICA_SETS || updateStrategy?.type === 'OnDelete' || updateStrategy?.rollingUpdate?.partition) {
+    const podLimits = { ...limits, stableMs: Math.max(limits.stableMs, minReadySeconds * 1_000) }
     for (const pod of pods.toSorted((one, other) => Number(isPodAvailable(one)) - Number(isPodAvailable(other))))
-      if (!(await replacePod(session, pod, reference, untilMs, minReadySeconds))) return false
-  } else if (!(await rollOut(session, reference, pods, untilMs))) return false
+      if (!(await replacePod(session, pod, reference, podLimits))) return false
+  } else if (!(await rollOut(session, reference, pods, limits))) return false
   await out.line(pods.length === 0 ? `${label} had no pods to restart` : `${label} restarted`)
   return true
 }
 
-async function rollOut(session: Session, workload: Reference, pods: readonly Pod[], untilMs: number): Promise<boolean> {
+async function rollOut(session: Session, workload: Reference, pods: readonly Pod[], limits: Limits): Promise<boolean> {
   const { api, signal } = session
   // A StatefulSet does not roll out while one of its pods is not ready.
   const blocking = workload.type === STATEFUL_SETS ? pods.filter((pod) => !isPodAvailable(pod)) : []
   if (blocking.length > 0) await requirePermissions(session, [evictionPermission(workload.namespace)])
-  await api.request('PATCH', objectPath(workload.type, workload.name, workload.namespace), {
+  await patchObject(api, workload.type, workload.name, {
+    namespace: workload.namespace,
     query: { fieldManager: 'kubectl-rollout' },
-    contentType: 'application/merge-patch+json',
     body: { spec: { template: { metadata: { annotations: { [RESTARTED_AT]: new Date().toISOString() } } } } },
     signal,
   })
-  for (const pod of blocking) await evict(session, pod, untilMs)
-  return await waitFor(session, workload, untilMs)
+  for (const pod of blocking) await evict(session, pod, limits.untilMs)
+  return await waitFor(session, workload, limits)
 }
 
-function ownerOf(pod: ApiObject, label: string): Reference {
-  if (isMirror(pod)) throw new Error(`${label} runs from a file on ${(pod as Pod).spec.nodeName}: change it there`)
+function ownerOf(pod: Pod, label: string): Reference {
+  if (isMirror(pod)) throw new Error(`${label} runs from a file on ${pod.spec.nodeName}: change it there`)
   const owner = controllerOf(pod.metadata)
   const type = POD_OWNERS.find(({ kind, group }) => kind === owner?.kind && owner.apiVersion.startsWith(`${group}/`))
   if (owner && type) return { type, namespace: pod.metadata.namespace, name: owner.name }
@@ -144,38 +154,32 @@ function ownerOf(pod: ApiObject, label: string): Reference {
 }
 
 async function readActivePods(session: Session, owner: Reference): Promise<Pod[]> {
-  return ((await readMembers(session, owner)) as Pod[]).filter(isCountedAsActive)
+  return (await readPods(session, owner)).filter(isCountedAsActive)
 }
 
-async function replacePod(
-  session: Session,
-  pod: Pod,
-  owner: Reference,
-  untilMs: number,
-  minReadySeconds = 0,
-): Promise<boolean> {
-  const { out, signal } = session
+async function replacePod(session: Session, pod: Pod, owner: Reference, limits: Limits): Promise<boolean> {
+  const { out } = session
   const referenceOf = ({ metadata: { namespace, name } }: Pod): Reference => ({ type: PODS, namespace, name })
   const label = formatReference(referenceOf(pod))
   const known = new Set((await readActivePods(session, owner)).map(({ metadata }) => metadata.uid))
   if (!known.has(pod.metadata.uid)) {
     out.note(`${label} has already stopped`)
-    return await waitFor(session, owner, untilMs)
+    return await waitFor(session, owner, limits)
   }
-  await evict(session, pod, untilMs)
+  await evict(session, pod, limits.untilMs)
   out.note(`  ${label} is stopping`)
-  while (performance.now() < untilMs) {
-    const pods = await retryTransient(signal, () => readActivePods(session, owner), { untilMs })
-    const successor = pods.find(({ metadata }) => !known.has(metadata.uid))
-    if (successor) {
-      const isUp = await waitFor(session, referenceOf(successor), untilMs, minReadySeconds)
-      if (isUp) await out.line(`${label} replaced by ${formatReference(referenceOf(successor))}`)
-      return isUp
-    }
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
-  }
-  throw new Error(`timed out: ${label} was not replaced: flotilla why ${formatReference(owner)}`)
+  const successor = await follow(session, {
+    subject: label,
+    read: () => readActivePods(session, owner),
+    check: (pods) => pods.find(({ metadata }) => !known.has(metadata.uid)),
+    timeoutMs: limits.untilMs - performance.now(),
+    onTimeout: () => {
+      throw new Error(`timed out: ${label} was not replaced: flotilla why ${formatReference(owner)}`)
+    },
+  })
+  const isUp = await waitFor(session, referenceOf(successor), limits)
+  if (isUp) await out.line(`${label} replaced by ${formatReference(referenceOf(successor))}`)
+  return isUp
 }
 
 /** Waits while a PodDisruptionBudget forbids the eviction. */
@@ -188,13 +192,16 @@ async function evict({ api, out, signal }: Session, { metadata }: Pod, untilMs: 
     if (!hasReported) out.note(`  pod/${namespace}/${name}: ${(error as Error).message} (retrying)`)
     hasReported = true
   }
-  const request = () => api.request('POST', `${objectPath(PODS, name, namespace)}/eviction`, { body, signal })
+  const request = () => callRoute(api, evictionRoute(name, namespace), { body, signal })
   await retryTransient(signal, request, { untilMs, onRetry }).catch(ignoreApiError(404, 409))
 }
 
-async function waitFor(session: Session, reference: Reference, untilMs: number, minReadySeconds = 0): Promise<boolean> {
-  const stableMs = Math.max(STABLE_MS, minReadySeconds * 1_000)
-  const failure = await waitUntilHealthy(session, [reference], { untilMs, stableMs })
+function evictionRoute(name: string, namespace: string | undefined): Route<unknown, object> {
+  return { method: 'POST', path: `${objectPath(PODS, name, namespace)}/eviction` }
+}
+
+async function waitFor(session: Session, reference: Reference, limits: Limits): Promise<boolean> {
+  const failure = await waitUntilHealthy(session, [reference], limits)
   if (failure) await printFailure(session, failure)
   return failure === undefined
 }

@@ -2,9 +2,9 @@
 import type { StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import { STATEFUL_SETS } from '../../../lib/client/resources.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { follow } from '../client/follow.ts'
 import { readObjectIfExists } from '../client/objects.ts'
-import type { Reference } from '../client/reference.ts'
+import { formatReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type Instance, readInstances } from './instances.ts'
 import { restartInstance } from './restart-instance.ts'
@@ -12,7 +12,6 @@ import { restartInstance } from './restart-instance.ts'
 export const BLOCKS_ITS_SET = 'it blocks its StatefulSet'
 
 const CONTROLLER_TIMEOUT_MS = 5_000
-const POLL_INTERVAL_MS = 100
 
 /** Empty until the controller has seen the current template. */
 export async function findStuckPods(session: Session, reference: Reference): Promise<Instance[]> {
@@ -22,12 +21,14 @@ export async function findStuckPods(session: Session, reference: Reference): Pro
 
 /** For a set that was just changed. With `OnDelete` or a partition, its owner decides which pods are replaced. */
 export async function restartStuckPods(session: Session, reference: Reference): Promise<void> {
-  const deadlineMs = performance.now() + CONTROLLER_TIMEOUT_MS
-  let set = await readStatefulSet(session, reference)
-  while (set && !isObserved(set) && performance.now() < deadlineMs) {
-    await sleep(systemClock, POLL_INTERVAL_MS, session.signal)
-    set = await readStatefulSet(session, reference)
-  }
+  const set = await follow<StatefulSet, StatefulSet | undefined>(session, {
+    subject: formatReference(reference),
+    read: () => readStatefulSet(session, reference),
+    check: (latest) => (isObserved(latest) ? latest : undefined),
+    timeoutMs: CONTROLLER_TIMEOUT_MS,
+    onTimeout: (latest) => latest,
+    onDeleted: () => undefined,
+  })
   const strategy = set?.spec.updateStrategy
   if (set === undefined || strategy?.type === 'OnDelete' || strategy?.rollingUpdate?.partition) return
   if (!isObserved(set)) {
@@ -48,7 +49,7 @@ async function listOutdatedDownPods(session: Session, reference: Reference, set:
 
 async function readStatefulSet({ api, signal }: Session, reference: Reference): Promise<StatefulSet | undefined> {
   const { name, namespace } = reference
-  return (await readObjectIfExists(api, STATEFUL_SETS, name, { namespace, signal })) as StatefulSet | undefined
+  return await readObjectIfExists(api, STATEFUL_SETS, name, { namespace, signal })
 }
 
 function isObserved({ metadata, status }: StatefulSet): boolean {

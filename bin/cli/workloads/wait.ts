@@ -1,12 +1,11 @@
 /** Waits until objects are healthy and stay so, and shows their progress on standard error. */
 
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { isFailedJobVerdict } from '../../../lib/client/message-compat.ts'
-import { knownType, PODS, UNITS } from '../../../lib/client/resources.ts'
+import { CRON_JOBS, JOBS, knownType, PODS, UNITS } from '../../../lib/client/resources.ts'
 import type { Assessment, Cause } from '../../../lib/domain/diagnosis/report.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import type { Run, Startup, StartupGoal } from '../../../lib/domain/workloads/startup.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { describeFailure } from '../client/api.ts'
 import { assess, describeCause } from '../client/diagnosis.ts'
@@ -16,9 +15,9 @@ import { formatReference, formatSubject, type Reference } from '../client/refere
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
-import { type Instance, readInstances } from './instances.ts'
-import { hasPods, isSameType, readMembers } from './members.ts'
+import { hasPods, isSameType, readPods } from './members.ts'
 import { trackProgressDeadlines } from './progress-deadlines.ts'
+import { followStartup, readRuns, trackStartup } from './startup.ts'
 
 export interface WaitTarget extends Reference {
   /** For a Job that can finish and expire between two checks: how it ended. Undefined if that was not seen. */
@@ -43,6 +42,8 @@ export interface WaitOptions {
   readonly untilMs: number
   /** How long everything must stay healthy without a restart. */
   readonly stableMs: number
+  /** The time for which the targets have already been up counts toward that period. */
+  readonly countsUptime?: boolean
   /** Finds other objects that must be healthy in this check. */
   readonly findRegressions?: (() => Promise<readonly Reference[]>) | undefined
   /** Runs after each check, and returns whether it has more to do. With it, no failure counts as final. */
@@ -62,15 +63,15 @@ export interface Checked {
   readonly assessment: Assessment
 }
 
-/** The period in which everything has been healthy. */
-interface StablePeriod {
-  readonly endMs: number
-  readonly instances: readonly Instance[]
+interface Check {
+  readonly startup: Startup
+  /** The result if the wait ends with this check, and the goal is not met. */
+  readonly failure: WaitFailure
 }
 
-const POLL_MS = 500
-/** A workload's status follows its pods within milliseconds. The interval doubles up to `POLL_MS`. */
-const FIRST_POLL_MS = 20
+/** A check during a stability period may read the report of the whole fleet. */
+const PERIOD_POLL_MS = 500
+const NOT_HEALTHY = 'timed out before everything was healthy'
 const MAX_EXPLAINED = 5
 const EXPLAIN_MS = 10_000
 /** The watch of a Job may lag behind the check that finds it deleted. */
@@ -113,11 +114,7 @@ function ignoreEarlierFailures(assessment: Assessment): Assessment {
 async function withJobResult({ signal }: Session, target: WaitTarget, assessment: Assessment): Promise<Checked> {
   const { cause } = assessment
   if (target.result === undefined || cause?.reason !== 'NotFound') return { target, assessment }
-  const stop = new AbortController()
-  const result = await Promise.race([
-    target.result,
-    sleep(systemClock, RESULT_MS, stop.signal).then(() => undefined),
-  ]).finally(() => stop.abort())
+  const result = await withDeadline(signal, RESULT_MS, async () => await target.result).catch(() => undefined)
   signal.throwIfAborted()
   if (result?.isComplete)
     return { target, assessment: { ...assessment, verdict: 'has completed', health: 'healthy', cause: undefined } }
@@ -130,11 +127,10 @@ async function withJobResult({ signal }: Session, target: WaitTarget, assessment
 async function withRunningJob(session: Session, checked: Checked): Promise<Checked> {
   const { target, assessment } = checked
   if (!target.mayKeepRunning || assessment.health !== 'progressing') return checked
-  const members = await readMembers(session, target)
+  const pods = await readPods(session, target)
     .catch(ignoreApiError(404))
     .catch(warnIfForbidden(session, 'a running Job counts as healthy only when it completes'))
-  const pods = (members ?? []) as Pod[]
-  if (!pods.some(isPodAvailable)) return checked
+  if (!pods?.some(isPodAvailable)) return checked
   return { target, assessment: { ...assessment, verdict: 'is running', health: 'healthy' } }
 }
 
@@ -148,39 +144,20 @@ export async function waitUntilHealthy(
   targets: readonly WaitTarget[],
   options: WaitOptions,
 ): Promise<WaitFailure | undefined> {
-  const { out, signal } = session
-  const waiter = createWaiter(session, targets, options)
-  let isReachable = true
-  let pollMs = chooseFirstPollMs(options)
-  while (hasWork(targets, options)) {
-    let failure: WaitFailure | undefined
-    try {
-      const state = await waiter.check()
-      isReachable = true
-      if (state === 'done') break
-      failure = state === 'settling' ? undefined : state
-      if (failure?.isFinal && options.repair === undefined) return failure
-    } catch (error) {
-      if (signal.aborted || !isTransientError(error)) throw error
-      if (isReachable) out.note(`${describeFailure(error)} (retrying)`)
-      isReachable = false
-      waiter.reset()
-      failure = { summary: 'timed out, because the server is unavailable', unhealthy: [] }
-    }
-    if (failure && performance.now() >= options.untilMs) return failure
-    await sleep(systemClock, pollMs, signal)
-    signal.throwIfAborted()
-    pollMs = Math.min(2 * pollMs, POLL_MS)
+  if (targets.length === 0 && options.findRegressions === undefined) return undefined
+  try {
+    const { startup, failure } = await followStartup(session, {
+      subject: 'everything to be healthy',
+      read: createCheck(session, targets, options),
+      untilMs: options.untilMs,
+      isFinal: (check) => check.failure.isFinal === true && options.repair === undefined,
+      minIntervalMs: options.stableMs === 0 ? 0 : PERIOD_POLL_MS,
+    })
+    return startup.state === 'met' ? undefined : failure
+  } catch (error) {
+    if (session.signal.aborted || !isTransientError(error)) throw error
+    return { summary: 'timed out, because the server is unavailable', unhealthy: [] }
   }
-  return undefined
-}
-
-function chooseFirstPollMs({ stableMs }: WaitOptions): number {
-  return stableMs === 0 ? FIRST_POLL_MS : POLL_MS
-}
-
-function hasWork(targets: readonly WaitTarget[], { findRegressions }: WaitOptions): boolean {
-  return targets.length > 0 || findRegressions !== undefined
 }
 
 function isFinal({ target, assessment: { cause, verdict } }: Checked): boolean {
@@ -202,22 +179,15 @@ async function describeFinalFailure(
   return overdue.length > 0 ? `${overdue.join(', ')} exceeded its progress deadline` : undefined
 }
 
-function createWaiter(session: Session, targets: readonly WaitTarget[], options: WaitOptions) {
-  const { stableMs, repair, findRegressions } = options
-  const { out } = session
+function createCheck(session: Session, targets: readonly WaitTarget[], options: WaitOptions): () => Promise<Check> {
+  const { repair, findRegressions } = options
   const names = new Set(targets.map(formatReference))
-  const running = targets.filter(({ type }) => hasPods(type) || isSameType(type, UNITS) || isSameType(type, PODS))
   const report = createProgress(session)
   const reportStalls = createStallReporter(session)
   const findOverdue = trackProgressDeadlines(session, targets)
-  let period: StablePeriod | undefined
-  let hasRelapsed = false
-  const relapse = (summary: string, unhealthy: readonly Checked[]): WaitFailure => {
-    hasRelapsed ||= period !== undefined
-    period = undefined
-    return { summary, unhealthy }
-  }
-  const check = async (): Promise<'done' | 'settling' | WaitFailure> => {
+  let checkStability = createStabilityCheck(session, targets, options)
+  let isReachable = true
+  const check = async (): Promise<Check> => {
     const others = ((await findRegressions?.()) ?? []).filter((each) => !names.has(formatReference(each)))
     const checked = await checkHealth(session, [...targets, ...others.map(asRegression)])
     report(checked)
@@ -225,43 +195,81 @@ function createWaiter(session: Session, targets: readonly WaitTarget[], options:
     const isRepairing = await repair?.(new Set(healthy.map(({ target }) => formatReference(target))))
     const unhealthy = checked.filter(({ assessment }) => assessment.health !== 'healthy')
     const final = await describeFinalFailure(unhealthy, findOverdue)
-    if (final !== undefined) return { ...relapse(final, unhealthy), isFinal: true }
+    if (final !== undefined) return await checkStability({ summary: final, unhealthy, isFinal: true })
     await reportStalls(unhealthy)
-    if (unhealthy.length > 0 || isRepairing) return relapse('timed out before everything was healthy', unhealthy)
-    if (stableMs === 0) return 'done'
-    if (period !== undefined && performance.now() < period.endMs) return 'settling'
-    const instances = await readInstances(session, running)
-    const exited = findExited(targets, instances).join(', ')
-    if (exited !== '')
-      return { summary: `${exited} ran before, but has now exited or was skipped`, unhealthy: [], isFinal: true }
-    if (period === undefined) {
-      // A program that has failed once must last longer, or a slow crash loop would eventually pass.
-      const lengthMs = hasRelapsed ? 2 * stableMs : stableMs
-      out.note(`waiting ${lengthMs / 1_000} s to confirm that nothing crashes`)
-      period = { endMs: performance.now() + lengthMs, instances }
-      return 'settling'
+    const isBlocked = unhealthy.length > 0 || isRepairing
+    return await checkStability(isBlocked ? { summary: NOT_HEALTHY, unhealthy } : undefined)
+  }
+  return async () => {
+    try {
+      const result = await check()
+      isReachable = true
+      return result
+    } catch (error) {
+      if (session.signal.aborted || !isTransientError(error)) throw error
+      if (isReachable) session.out.note(`${describeFailure(error)} (retrying)`)
+      isReachable = false
+      // No machine can report a crash during an outage, so the period starts over.
+      checkStability = createStabilityCheck(session, targets, options)
+      throw error
     }
-    const restarted = findRestarted(period.instances, instances).join(', ')
-    if (restarted === '') return 'done'
-    out.note(`${restarted} restarted`)
-    return relapse(`timed out: ${restarted} restarted after becoming healthy`, [])
   }
-  const reset = (): void => {
-    period = undefined
+}
+
+/** The returned function takes what is still unhealthy, if anything. */
+function createStabilityCheck(
+  session: Session,
+  targets: readonly WaitTarget[],
+  { stableMs, countsUptime }: WaitOptions,
+): (obstacle: WaitFailure | undefined) => Promise<Check> {
+  const announce = createPeriodReporter(session)
+  const lasting = stableMs === 0 ? [] : targets.filter(isLasting)
+  // The diagnosis has already counted the replicas.
+  const goal: StartupGoal = { condition: 'healthy', replicas: 0, periodMs: stableMs, mustObserve: !countsUptime }
+  const judge = trackStartup()
+  let runs: readonly (readonly Run[])[] = []
+  let rereadMs = 0
+  return async (obstacle) => {
+    // The runs at the end of a period show every restart during it, so they are not read in between.
+    const isMidPeriod = performance.now() < rereadMs
+    if (obstacle) runs = []
+    else if (!isMidPeriod) runs = await readRuns(session, lasting)
+    const failure = obstacle ?? describeExits(lasting, runs)
+    const startup = judge(runs.flat(), goal, failure !== undefined)
+    if (obstacle || !isMidPeriod) rereadMs = performance.now() + startup.remainingMs - PERIOD_POLL_MS
+    const restarted = startup.relapsed.join(', ')
+    announce(startup)
+    const summary = restarted === '' ? NOT_HEALTHY : `timed out: ${restarted} restarted after becoming healthy`
+    return { startup, failure: failure ?? { summary, unhealthy: [] } }
   }
-  return { check, reset }
+}
+
+/** Announces each stability period, and the restart that has ended the previous one. */
+function createPeriodReporter({ out }: Session): (startup: Startup) => void {
+  let isAnnounced = false
+  return ({ state, relapsed, remainingMs }) => {
+    if (relapsed.length > 0) out.note(`${relapsed.join(', ')} restarted`)
+    const isStabilizing = state === 'stabilizing'
+    if (isStabilizing && (!isAnnounced || relapsed.length > 0))
+      out.note(`waiting ${Math.ceil(remainingMs / 100) / 10} s to confirm that nothing crashes`)
+    isAnnounced = isStabilizing
+  }
+}
+
+/** Omits Jobs, whose retries are normal. */
+function isLasting({ type }: Reference): boolean {
+  if (isSameType(type, JOBS) || isSameType(type, CRON_JOBS)) return false
+  return hasPods(type) || isSameType(type, UNITS) || isSameType(type, PODS)
 }
 
 const asRegression = (reference: Reference): WaitTarget => ({ ...reference, isOptional: true, isRegression: true })
 
-function findExited(targets: readonly WaitTarget[], instances: readonly Instance[]): string[] {
-  const required = new Set(targets.filter(({ mustKeepRunning }) => mustKeepRunning).map(formatReference))
-  return instances.filter(({ owner, hasExited }) => hasExited && required.has(owner)).map(formatReference)
-}
-
-function findRestarted(before: readonly Instance[], now: readonly Instance[]): string[] {
-  const counts = new Map(before.map(({ uid, restarts }) => [uid, restarts]))
-  return now.filter(({ uid, restarts }) => restarts > (counts.get(uid) ?? 0)).map(formatReference)
+/** `runs` are those of each target. */
+function describeExits(targets: readonly WaitTarget[], runs: readonly (readonly Run[])[]): WaitFailure | undefined {
+  const required = runs.filter((_, at) => targets[at]?.mustKeepRunning).flat()
+  const exited = required.filter(({ state }) => state === 'exited').map(({ name }) => name)
+  if (exited.length === 0) return undefined
+  return { summary: `${exited.join(', ')} ran before, but has now exited or was skipped`, unhealthy: [], isFinal: true }
 }
 
 /** Prints an object's state whenever it changes. */

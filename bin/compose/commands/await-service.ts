@@ -1,23 +1,24 @@
 /** Waits until the containers of a deployed service have reached a state. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { isReady } from '../../../lib/domain/workloads/pod-state.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { toPodRun } from '../../../lib/domain/workloads/runs.ts'
+import { type Run, STABILITY_PERIOD_MS, type StartupGoal } from '../../../lib/domain/workloads/startup.ts'
 import { suggestRecovery } from '../../cli/client/lost-machine.ts'
-import { formatReference } from '../../cli/client/reference.ts'
+import { formatReference, type Reference } from '../../cli/client/reference.ts'
 import { retryTransient } from '../../cli/client/retry.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { DEFAULT_TIMEOUT_MS } from '../../cli/objects/atomic/apply-and-wait.ts'
-import { resultOf } from '../../cli/objects/atomic/targets.ts'
+import { followStartup } from '../../cli/workloads/startup.ts'
 import { deadlineAfter } from '../../cli/workloads/wait.ts'
-import { hasCurrentTemplate } from '../deploy/conditions.ts'
+import { CONDITION_VERBS, hasCurrentTemplate, toIdleRun, toStartupGoal } from '../deploy/conditions.ts'
+import { trackServiceStartup } from '../deploy/service-startup.ts'
 import { ProjectError } from '../error.ts'
 import { findLostMachine, mustConfirmStop } from '../lost-machines.ts'
 import type { ServiceDependency } from '../mapping/result.ts'
 import type { Reporter } from '../report.ts'
 import type { DependencyCondition } from '../schema.ts'
-import { countReplicas, isStopped, type ServiceContainer } from '../service-state.ts'
+import { isStopped, type ServiceContainer } from '../service-state.ts'
 import { graceSecondsOf } from '../writes.ts'
-import { describeHealth, describeStatus, explainFailedStart } from './container-status.ts'
+import { describeStatus, explainFailedStart, unhealthyAfterMs } from './container-status.ts'
 import { type DeployedProject, type DeployedService, hasEnded, readDeployed } from './deployed.ts'
 
 export type Goal = DependencyCondition | 'stopped' | 'replaced'
@@ -25,17 +26,31 @@ export type Goal = DependencyCondition | 'stopped' | 'replaced'
 export interface ServiceWaiter {
   /** Rejects if the service fails, or at the timeout. `replaced` are the UIDs of the pods that must be gone. */
   until(name: string, goal: Goal, replaced?: ReadonlySet<string | undefined>): Promise<void>
+  /** Also waits until the service has stayed healthy, as `up --wait` does. */
+  untilUp(name: string, isChanged: boolean): Promise<void>
   /** The failure of an optional dependency causes only a warning. */
   untilMet(dependencies: readonly ServiceDependency[]): Promise<void>
 }
 
+interface ServiceWait {
+  readonly goal: Goal
+  readonly replaced?: ReadonlySet<string | undefined> | undefined
+  readonly periodMs?: number
+  readonly isChanged?: boolean
+}
+
+interface Subject {
+  readonly runs: readonly Run[]
+  readonly goal: StartupGoal
+  readonly isBlocked?: boolean
+}
+
 const VERBS: Readonly<Record<Goal, string>> = {
-  service_started: 'start',
-  service_healthy: 'become healthy',
-  service_completed_successfully: 'complete',
+  ...CONDITION_VERBS,
   stopped: 'stop',
   replaced: 'stop its previous containers',
 }
+const ENDED: StartupGoal = { condition: 'completed', replicas: 0 }
 const POLL_MS = 200
 const PROGRESS_INTERVAL_MS = 10_000
 
@@ -51,25 +66,40 @@ export function createServiceWaiter(
     if (service === undefined) throw new ProjectError(`service ${name} is not deployed; run "flotilla compose up"`)
     return service
   }
-  const until: ServiceWaiter['until'] = async (name, goal, replaced = new Set()) => {
-    let service = await read(name)
-    const untilMs = deadlineAfter(timeoutSeconds === undefined ? defaultTimeoutMs(service) : timeoutSeconds * 1_000)
+  const awaitGoal = async (name: string, wait: ServiceWait): Promise<void> => {
+    const { goal, replaced = new Set(), periodMs = 0, isChanged = false } = wait
+    const first = await retryTransient(session.signal, () => read(name), { untilMs: deadlineAfter(DEFAULT_TIMEOUT_MS) })
+    const judge = trackServiceStartup(session, referenceOf(first), isChanged)
+    let unread: DeployedService | undefined = first
     let nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
-    for (; ; service = await read(name)) {
-      const verdict = evaluateGoal(service, goal, replaced, new Date())
-      if (verdict === 'met') {
-        const lost = goal === 'stopped' && findLostMachine(service.containers)
-        if (lost) report.warn(`service ${name}: its container on ${lost} may run until that machine responds again`)
-        return
+    const check = async () => {
+      const service = unread ?? (await read(name))
+      unread = undefined
+      const subject = describeGoal(service, goal, replaced)
+      const startup = await judge(subject.runs, { ...subject.goal, periodMs }, subject.isBlocked)
+      if (startup.state === 'pending' && performance.now() >= nextProgressMs) {
+        report.note(`  waiting for ${name} to ${VERBS[goal]}: ${describeProgress(service, replaced, new Date())}`)
+        nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
       }
-      const status = describeProgress(service, replaced, new Date())
-      if (verdict === 'failed' || performance.now() >= untilMs)
-        throw new ProjectError(`service ${name} did not ${VERBS[goal]}: ${status}; ${suggestNextStep(service)}`)
-      if (performance.now() < nextProgressMs) continue
-      report.note(`  waiting for ${name} to ${VERBS[goal]}: ${status}`)
-      nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
+      return { service, startup }
     }
+    const { service, startup } = await followStartup(session, {
+      subject: `service ${name}`,
+      read: check,
+      untilMs: deadlineAfter(timeoutSeconds === undefined ? defaultTimeoutMs(first) : timeoutSeconds * 1_000),
+      minIntervalMs: POLL_MS,
+    })
+    if (startup.state !== 'met') {
+      const status = describeProgress(service, replaced, new Date())
+      const verb = startup.state === 'stabilizing' ? 'stay up' : VERBS[goal]
+      throw new ProjectError(`service ${name} did not ${verb}: ${status}; ${suggestNextStep(service)}`)
+    }
+    const lost = goal === 'stopped' && findLostMachine(service.containers)
+    if (lost) report.warn(`service ${name}: its container on ${lost} may run until that machine responds again`)
   }
+  const until: ServiceWaiter['until'] = (name, goal, replaced) => awaitGoal(name, { goal, replaced })
+  const untilUp: ServiceWaiter['untilUp'] = (name, isChanged) =>
+    awaitGoal(name, { goal: 'service_healthy', periodMs: STABILITY_PERIOD_MS, isChanged })
   const untilMet: ServiceWaiter['untilMet'] = async (dependencies) => {
     for (const { service, condition, required } of dependencies)
       await until(service, condition).catch((error: unknown) => {
@@ -77,27 +107,27 @@ export function createServiceWaiter(
         report.warn(`the optional ${error.message}`)
       })
   }
-  return { until, untilMet }
+  return { until, untilUp, untilMet }
 }
 
 /** Concurrent waits share their reads. Each gets one that starts after its call, and thus after its own write. */
 function createSharedPoll(session: Session, projectName: string): () => Promise<DeployedProject> {
-  const { signal } = session
+  let current: Promise<unknown> = Promise.resolve()
   let next: Promise<DeployedProject> | undefined
-  let earliestMs = 0
-  const read = async (): Promise<DeployedProject> => {
-    await sleep(systemClock, Math.max(0, earliestMs - performance.now()), signal)
+  const read = (): Promise<DeployedProject> => {
     next = undefined
-    const options = { untilMs: deadlineAfter(DEFAULT_TIMEOUT_MS) }
-    const project = await retryTransient(signal, () => readDeployed(session, projectName), options)
-    earliestMs = performance.now() + POLL_MS
+    const project = readDeployed(session, projectName)
+    current = project.catch(() => undefined)
     return project
   }
   return () => {
-    signal.throwIfAborted()
-    next ??= read()
+    next ??= current.then(read)
     return next
   }
+}
+
+function referenceOf({ type, workload: { metadata } }: DeployedService): Reference {
+  return { type, namespace: metadata.namespace, name: metadata.name }
 }
 
 /** Replicas may stop one after the other. */
@@ -106,12 +136,12 @@ function defaultTimeoutMs({ workload, containers }: DeployedService): number {
   return graceSeconds.reduce((totalMs, seconds) => totalMs + seconds * 1_000, DEFAULT_TIMEOUT_MS)
 }
 
-function suggestNextStep({ name, type, workload: { metadata }, containers }: DeployedService): string {
+function suggestNextStep(service: DeployedService): string {
+  const { name, containers } = service
   const lost = findLostMachine(containers)
   if (lost && containers.every(({ state }) => state === 'unknown' || state === 'stopping')) return suggestRecovery(lost)
   const hasRun = containers.every((container) => container.since !== undefined && !explainFailedStart(container))
-  const reference = formatReference({ type, namespace: metadata.namespace, name: metadata.name })
-  return hasRun ? `see "flotilla compose logs ${name}"` : `run "flotilla why ${reference}"`
+  return hasRun ? `see "flotilla compose logs ${name}"` : `run "flotilla why ${formatReference(referenceOf(service))}"`
 }
 
 /** Marks the containers that are being replaced, because their "Up" is not the awaited start. Pure. */
@@ -131,39 +161,37 @@ function isCurrent({ pod }: ServiceContainer, workload: ApiObject, replaced: Rea
   return pod === undefined || (hasCurrentTemplate(pod, workload) && !replaced.has(pod.metadata.uid))
 }
 
-/** Pure. */
-export function evaluateGoal(
+/** What `judgeStartup` needs to decide whether the service has reached the goal. Pure. */
+export function describeGoal(
   { workload, containers }: DeployedService,
   goal: Goal,
   replaced: ReadonlySet<string | undefined>,
-  now: Date,
-): 'met' | 'pending' | 'failed' {
-  if (goal === 'replaced') return containers.some(({ state }) => state === 'stopping') ? 'pending' : 'met'
+): Subject {
+  if (goal === 'replaced')
+    return { runs: [], goal: ENDED, isBlocked: containers.some(({ state }) => state === 'stopping') }
   if (goal === 'stopped' || isStopped(workload)) {
     const awaited = containers.filter(mustConfirmStop)
-    if (awaited.some(({ state }) => state === 'unknown')) return 'failed'
-    return awaited.every(hasEnded) ? 'met' : 'pending'
+    // A lost machine is not going to confirm the stop.
+    const lost = awaited.filter(({ state }) => state === 'unknown').map(({ name }) => toIdleRun(name, 'failed'))
+    return { runs: lost, goal: ENDED, isBlocked: !awaited.every(hasEnded) }
   }
   const reachable = containers.filter(({ state }) => state !== 'unknown')
   const current = reachable.filter((container) => isCurrent(container, workload, replaced))
+  const runs = current.map(toRun)
+  const wanted = toStartupGoal(workload, goal)
+  const limitsMs = current.flatMap(({ pod }) => (pod ? unhealthyAfterMs(pod) : []))
+  const limited = { ...wanted, unhealthyAfterMs: limitsMs[0] }
   // An update replaces the remaining containers only once the new ones are healthy.
   const isUpdating = reachable.some((container) => container.state === 'running' && !current.includes(container))
-  if (current.some((container) => hasFailed(container, isUpdating ? 'service_healthy' : goal, now))) return 'failed'
-  // A finished Job may lack its pods, as after a rollback, and gets no new ones.
-  const isFinished = workload.kind === 'Job' && resultOf(workload) !== undefined
-  const isComplete = current.length === reachable.length && (isFinished || current.length === countReplicas(workload))
-  return isComplete && current.every((container) => meets(container, goal)) ? 'met' : 'pending'
+  if (isUpdating) return { runs, goal: { ...limited, condition: 'healthy', mustKeepRunning: false }, isBlocked: true }
+  const hasSurplus = wanted.replicas > 0 && current.length > wanted.replicas
+  const isStopping = current.some(({ state }) => state === 'stopping')
+  return { runs, goal: limited, isBlocked: current.length < reachable.length || hasSurplus || isStopping }
 }
 
-function hasFailed(container: ServiceContainer, goal: DependencyCondition, now: Date): boolean {
-  const { state, exitCode } = container
-  if (explainFailedStart(container)) return true
-  if (goal === 'service_healthy' && describeHealth(container, now) === 'unhealthy') return true
-  return goal !== 'service_started' && state === 'exited' && exitCode !== 0
-}
-
-function meets({ state, pod }: ServiceContainer, goal: DependencyCondition): boolean {
-  if (state === 'exited') return true
-  if (goal === 'service_started') return state === 'running' || state === 'restarting'
-  return goal === 'service_healthy' && state === 'running' && pod !== undefined && isReady(pod)
+function toRun(container: ServiceContainer): Run {
+  const { name, state, pod, exitCode } = container
+  if (explainFailedStart(container)) return toIdleRun(name, 'unstartable')
+  if (state === 'exited') return toIdleRun(name, exitCode === 0 ? 'exited' : 'failed')
+  return pod && (state === 'running' || state === 'restarting') ? toPodRun(pod) : toIdleRun(name, 'starting')
 }

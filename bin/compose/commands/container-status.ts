@@ -46,11 +46,15 @@ export function describeHealth(
   if (state !== 'running' || pod === undefined) return ''
   const probe = pod.spec.containers[0]?.readinessProbe
   if (isReady(pod)) return probe ? 'healthy' : ''
+  return now.getTime() - Date.parse(since ?? '') < unhealthyAfterMs(pod) ? 'starting' : 'unhealthy'
+}
+
+/** How long a running container may be unready before Docker would call it unhealthy. */
+export function unhealthyAfterMs(pod: Pod): number {
   const overrides = healthCheckOverrides(pod) ?? {}
   const { periodSeconds = DEFAULT_PROBE.periodSeconds, failureThreshold = DEFAULT_PROBE.failureThreshold } =
-    probe ?? overrides
-  const startSeconds = (overrides.startPeriodSeconds ?? 0) + periodSeconds * (failureThreshold + 1)
-  return now.getTime() - Date.parse(since ?? '') < startSeconds * 1_000 ? 'starting' : 'unhealthy'
+    pod.spec.containers[0]?.readinessProbe ?? overrides
+  return ((overrides.startPeriodSeconds ?? 0) + periodSeconds * (failureThreshold + 1)) * 1_000
 }
 
 /** Why the pod's container has not started, if the scheduler or the agent has reported that. */

@@ -16,7 +16,7 @@ import { describeTransfers } from '../deploy/checks.ts'
 import { requireUnpaused } from '../deploy/paused.ts'
 import { requireStartable } from '../deploy/rollout-review.ts'
 import { type ProjectState, readProjectState } from '../deploy/state.ts'
-import { ProjectError } from '../error.ts'
+import { collectProblems, ProjectError } from '../error.ts'
 import { withProjectLock } from '../lock.ts'
 import { createReporter, type Reporter } from '../report.ts'
 import { readHistory } from '../revisions/store.ts'
@@ -79,7 +79,10 @@ export function start(session: Session, names: readonly string[], options: Lifec
     const services = await selectActive(context, names, dependsOn)
     requireClaims(context, services)
     await inOrder(services, dependsOn, (service) => startService(context, service, services))
-    for (const { name } of options.wait ? services : []) await waiter.until(name, 'service_healthy')
+    if (!options.wait) return
+    const wasStarted = ({ workload }: DeployedService): boolean =>
+      planStart(workload, context.project.pods) !== undefined
+    await collectProblems(services.map((service) => waiter.untilUp(service.name, wasStarted(service))))
   })
 }
 

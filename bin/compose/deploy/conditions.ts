@@ -1,54 +1,93 @@
-/** Evaluates the conditions of `depends_on` for the current version of a service. Pure. */
+/** Turns a service and a condition of `depends_on` into the runs and the goal that `judgeStartup` takes. Pure. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { Deployment, Pod } from '../../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../../crds/kubernetes/well-known-keys.ts'
 import { isFailure, listExits, type ReplicaExit } from '../../../lib/domain/workloads/exits.ts'
-import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import { isCountedAsActive } from '../../../lib/domain/workloads/replacement.ts'
+import { toPodRun } from '../../../lib/domain/workloads/runs.ts'
+import type { Run, RunState, StartupGoal } from '../../../lib/domain/workloads/startup.ts'
 import { resultOf } from '../../cli/objects/atomic/targets.ts'
 import type { DependencyCondition } from '../schema.ts'
 import { countReplicas, findStartError, isStopped, listContainers } from '../service-state.ts'
 import type { Observed } from './namespace-watch.ts'
 
-export type ConditionState = 'met' | 'pending' | 'failed'
+export const CONDITION_VERBS: Readonly<Record<DependencyCondition, string>> = {
+  service_started: 'start',
+  service_healthy: 'become healthy',
+  service_completed_successfully: 'complete',
+}
 
-/** `workload` is the stored object. A running Job counts as healthy, and so does a completed one. */
-export function evaluateCondition(
+const CONDITIONS: Readonly<Record<DependencyCondition, StartupGoal['condition']>> = {
+  service_started: 'started',
+  service_healthy: 'healthy',
+  service_completed_successfully: 'completed',
+}
+
+/** A running Job counts as healthy, and so does a completed one. A server must not exit, not even with 0. */
+export function toStartupGoal(workload: ApiObject, condition: DependencyCondition): StartupGoal {
+  // A finished Job may lack its pods, as after a rollback, and gets no new ones.
+  const needsNoPods = isStopped(workload) || resultOf(workload) !== undefined
+  return {
+    condition: CONDITIONS[condition],
+    replicas: needsNoPods ? 0 : countReplicas(workload),
+    mustKeepRunning: workload.kind !== 'Job' && isServer(workload),
+    periodMs: 0,
+  }
+}
+
+/** For a container that does not run, and thus has no restarts or times that matter. */
+export function toIdleRun(name: string, state: RunState): Run {
+  return { name, id: '', state, restarts: 0, hasCrashed: false }
+}
+
+/** The runs of the current template, and their goal. `workload` is the object as the apply has stored it. */
+export function describeStartup(
   workload: ApiObject,
   condition: DependencyCondition,
   observed: Observed,
-): ConditionState {
-  if (condition === 'service_started' && hasStartError(workload, observed)) return 'failed'
-  const result = resultOf(observed.jobs.find(({ metadata }) => metadata.uid === workload.metadata.uid))
-  if (result !== undefined) return result.isComplete || condition === 'service_started' ? 'met' : 'failed'
-  if (condition === 'service_completed_successfully') return 'pending'
-  if (isStopped(workload)) return 'met'
-  const exits = listCurrentExits(workload, observed)
-  if (condition === 'service_healthy' && exits.some((exit) => isUnexpected(exit, workload))) return 'failed'
-  const satisfies = condition === 'service_healthy' ? isPodAvailable : hasStarted
-  const pods = listCurrentPods(workload, observed).filter((pod) => satisfies(pod) && resolves(workload, pod, observed))
-  return pods.length + exits.length >= countReplicas(workload) ? 'met' : 'pending'
+): { readonly runs: Run[]; readonly goal: StartupGoal } {
+  const job = observed.jobs.find(({ metadata }) => metadata.uid === workload.metadata.uid)
+  const goal = toStartupGoal(job ?? workload, condition)
+  const only = (state: RunState) => ({ runs: [toIdleRun(workload.metadata.name, state)], goal })
+  if (condition === 'service_started' && hasStartError(workload, observed)) return only('unstartable')
+  const result = resultOf(job)
+  if (result !== undefined) return only(result.isComplete ? 'completed' : 'failed')
+  // Only the Job's result says whether it has completed.
+  if (goal.condition === 'completed')
+    return { runs: listLiveRuns(workload, observed, goal), goal: { ...goal, replicas: Number.POSITIVE_INFINITY } }
+  if (isStopped(workload)) return { runs: [], goal }
+  const ended = listCurrentExits(workload, observed).map((exit) =>
+    toIdleRun(exit.podName, classifyExit(exit, workload)),
+  )
+  return { runs: [...listLiveRuns(workload, observed, goal), ...ended], goal }
 }
 
-/** Explains the state `failed`, in a phrase that follows the service's name. */
-export function describeFailure(workload: ApiObject, observed: Observed): string {
+/** A container has not started for its dependents until the service's name leads to it. */
+function listLiveRuns(workload: ApiObject, observed: Observed, { condition }: StartupGoal): Run[] {
+  return listCurrentPods(workload, observed).map((pod) => {
+    const run = toPodRun(pod)
+    const needsName = condition === 'started' || run.state === 'available'
+    return needsName && !resolves(workload, pod, observed) ? { ...run, state: 'starting' } : run
+  })
+}
+
+/** An exit with 0 that precedes the apply is accepted, because the apply has not started that container. */
+function classifyExit(exit: ReplicaExit, workload: ApiObject): RunState {
+  if (isFailure(exit)) return 'failed'
+  return listExits(workload).some(({ uid }) => uid === exit.uid) ? 'completed' : 'exited'
+}
+
+/** Explains the failure `failed`, in a phrase that follows the service's name. */
+export function describeFailedExit(workload: ApiObject, observed: Observed): string {
   if (hasStartError(workload, observed)) return 'cannot start'
-  if (workload.kind === 'Job') return 'has failed'
-  const failure = listCurrentExits(workload, observed).find(isFailure)
-  if (failure !== undefined) return `exited with code ${failure.exitCode}`
-  return `exited with code 0; if it is a task, give it 'restart: "no"'`
+  const failure = workload.kind === 'Job' ? undefined : listCurrentExits(workload, observed).find(isFailure)
+  return failure === undefined ? 'has failed' : `exited with code ${failure.exitCode}`
 }
 
 function hasStartError(workload: ApiObject, { pods }: Observed): boolean {
   const current = pods.filter((pod) => hasCurrentTemplate(pod, workload) && !pod.metadata.deletionTimestamp)
   return listContainers(workload, current).some(({ pod }) => findStartError(pod) !== undefined)
-}
-
-/** The wait accepts no exit of a server that it has started, not even one with 0. */
-function isUnexpected(exit: ReplicaExit, workload: ApiObject): boolean {
-  const isEarlier = listExits(workload).some(({ uid }) => uid === exit.uid)
-  return isFailure(exit) || (workload.kind !== 'Job' && isServer(workload) && !isEarlier)
 }
 
 /** A service with neither ports nor a health check may be a task, such as a seed. */
@@ -78,10 +117,6 @@ export function hasCurrentTemplate({ metadata }: Pod, workload: ApiObject): bool
   if (workload.kind === 'Job') return owner?.uid === workload.metadata.uid
   const annotations = Object.entries((workload as Deployment).spec.template.metadata?.annotations ?? {})
   return owner !== undefined && annotations.every(([key, value]) => metadata.annotations?.[key] === value)
-}
-
-function hasStarted({ status }: Pod): boolean {
-  return status?.phase === 'Running'
 }
 
 /** The service's name leads to the endpoints of the Service that has the workload's name. */

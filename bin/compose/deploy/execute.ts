@@ -11,6 +11,7 @@ import { dryRunAll, hasWritten, isUnchanged } from '../../cli/objects/atomic/tra
 import { forgetAppliedMounts } from '../data/record.ts'
 import { readPins, revertPins } from '../images/pin-record.ts'
 import { pullAhead } from '../images/pull-ahead.ts'
+import { readFailingServices } from '../revisions/failures.ts'
 import { type History, planHistory } from '../revisions/revision.ts'
 import { listRetainedObjects, readHistory, writeHistory } from '../revisions/store.ts'
 import { collectSecrets } from './collect-secrets.ts'
@@ -79,7 +80,8 @@ async function rollOut(operation: Operation, prepared: Prepared): Promise<Histor
   const { plan, isChanging } = prepared
   await skipUnchanged(operation, prepared)
 
-  const history = planHistory(readHistory(plan.state), plan, new Date(), prepared.restored)
+  const failing = await readFailingServices(transaction.session, plan.state)
+  const history = planHistory(readHistory(plan.state), plan, failing, new Date(), prepared.restored)
   if (history.broken?.length && !prepared.restored)
     report.note(`a rollback will skip the previous apply, which left ${history.broken.join(', ')} failing`)
   if (isChanging && history.before) await recordStart(operation, prepared, history.before)

@@ -5,6 +5,7 @@ import { PODS } from '../../../lib/client/resources.ts'
 import { PROJECT_LABEL, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import { mayFailOver } from '../../../lib/domain/workloads/compose-failover.ts'
 import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
+import { STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
 import { follow } from '../../cli/client/follow.ts'
 import { listObjects } from '../../cli/client/objects.ts'
 import type { Change } from '../../cli/objects/atomic/change.ts'
@@ -15,11 +16,10 @@ import { checkHealth, deadlineAfter, explainFailure } from '../../cli/workloads/
 import { ProjectError } from '../error.ts'
 import type { ServiceDependency } from '../mapping/result.ts'
 import type { DependencyCondition } from '../schema.ts'
-import { listContainers } from '../service-state.ts'
 import { type NamespaceWatch, watchNamespace } from './namespace-watch.ts'
 import type { Operation } from './operation.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
-import { objectsOf, serviceName } from './state.ts'
+import { serviceName } from './state.ts'
 import { type ServiceWait, waitForService } from './wait-for-service.ts'
 
 interface Context extends Operation {
@@ -32,9 +32,6 @@ interface Context extends Operation {
   /** On the monotonic clock. */
   untilMs: number
 }
-
-/** How long `--wait` watches a changed service once it is up, because a bad setting often ends it seconds later. */
-const HOLD_MS = 6_000
 
 /**
  * Skips the manifests in `transaction.applied`. With `--wait` or `--atomic`, also waits until every service is up.
@@ -160,28 +157,18 @@ async function waitForDependency(context: Context, dependent: ServicePlan, depen
 /** Only a task that another service waits for is known not to be a server. */
 async function waitUntilUp(context: Context): Promise<void> {
   const { transaction, options, watch, plan, changed } = context
-  const { minReadyMs = HOLD_MS } = transaction
+  const { minReadyMs = STABILITY_PERIOD_MS } = transaction
   // --atomic spends its own period afterward, when it also watches the rest of the fleet.
-  const periodMs = options.atomic ? Math.min(minReadyMs, HOLD_MS) : minReadyMs
+  const periodMs = options.atomic ? Math.min(minReadyMs, STABILITY_PERIOD_MS) : minReadyMs
   const dependencies = plan.services.flatMap(({ dependsOn }) => dependsOn)
   const completed: DependencyCondition = 'service_completed_successfully'
   const waitUntilServiceIsUp = async ({ name }: ServicePlan): Promise<void> => {
     const mustComplete = dependencies.some(({ service, condition }) => service === name && condition === completed)
     const wait = describeWait(context, name, mustComplete ? completed : 'service_healthy')
-    const holdMs = changed.has(name) || isUnsettled(wait.workload, plan) ? periodMs : 0
-    const failure = await waitForService(context, watch, { ...wait, holdMs })
+    const failure = await waitForService(context, watch, { ...wait, holdMs: periodMs, isChanged: changed.has(name) })
     if (failure !== undefined) throw await diagnose(context, `service ${name} ${failure}`, wait.workload)
   }
   await settle(context, plan.services.map(waitUntilServiceIsUp))
-}
-
-/** Otherwise a repeated apply would accept a crash loop in one of the moments in which its container runs. */
-function isUnsettled({ after }: Change, { state }: ProjectPlan): boolean {
-  return listContainers(after, objectsOf(state, PODS)).some((container) => {
-    const hasRestarted = Boolean(container.pod?.status?.containerStatuses?.[0]?.restartCount)
-    const isRecent = Date.now() - Date.parse(container.since ?? '') < 2 * HOLD_MS
-    return container.state === 'restarting' || (hasRestarted && isRecent)
-  })
 }
 
 function describeWait(context: Context, name: string, condition: DependencyCondition): ServiceWait {

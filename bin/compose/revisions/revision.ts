@@ -10,7 +10,6 @@ import { withoutInputs } from '../deploy/input-record.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from '../deploy/plan.ts'
 import { isServiceWorkload, objectKey, objectsOf, type ProjectState, serviceName } from '../deploy/state.ts'
 import { listContainers, type ServiceContainer } from '../service-state.ts'
-import { listFailingServices } from './failures.ts'
 
 /** By the label value of each service, the settings of its rollout, which its objects do not contain. */
 export type RolloutSettings = Readonly<Record<string, Pick<ServicePlan, 'name' | 'dependsOn' | 'limits' | 'profiles'>>>
@@ -57,8 +56,17 @@ export function findRollbackTarget({ unfinished, previous }: History): Revision 
   return unfinished?.fallback ?? previous
 }
 
-/** `restored` is the target of a rollback, to which a repeated rollback must lead again if this one fails. */
-export function planHistory(history: History, plan: ProjectPlan, now: Date, restored?: Revision): HistoryUpdate {
+/**
+ * `failing` are the deployed services that do not work. `restored` is the target of a rollback, to which a repeated
+ * rollback must lead again if this one fails.
+ */
+export function planHistory(
+  history: History,
+  plan: ProjectPlan,
+  failing: readonly string[],
+  now: Date,
+  restored?: Revision,
+): HistoryUpdate {
   const { state } = plan
   const { unfinished } = history
   const objects = listResultingManifests(plan)
@@ -69,7 +77,11 @@ export function planHistory(history: History, plan: ProjectPlan, now: Date, rest
     return { after: { settings, appliedAt: now.toISOString() }, afterFailure: { settings } }
 
   // Version 0.4.0 recorded no settings, and the file's present ones are the best guess.
-  const deployed = { ...captureRevision(state, { ...planned, ...history.settings }, now), appliedAt: history.appliedAt }
+  const deployed = {
+    ...captureRevision(state, { ...planned, ...history.settings }),
+    failing,
+    appliedAt: history.appliedAt,
+  }
   const broken = listBrokenServices(deployed, findRollbackTarget(history))
   // An apply that failed only in its wait is complete if the services have come up since.
   const isComplete = unfinished === undefined || (unfinished.goal === fingerprint(deployed.objects) && isUp(state))
@@ -102,14 +114,14 @@ function findConfigHash({ objects }: Revision, service: string): string | undefi
   return workload && readConfigHash(workload)
 }
 
-function captureRevision(state: ProjectState, known: RolloutSettings, now: Date): Revision {
+function captureRevision(state: ProjectState, known: RolloutSettings): Revision {
   const objects = readAppliedManifests(state.own)
   const pods = objectsOf(state, PODS)
   const ended = state.own
     .filter(isServiceWorkload)
     .filter(({ object }) => listContainers(object, pods).every(hasSucceeded))
   const tasks = ended.flatMap(({ object }) => serviceName(object) ?? [])
-  return { objects, settings: selectSettings(known, objects), tasks, failing: listFailingServices(state, now) }
+  return { objects, settings: selectSettings(known, objects), tasks }
 }
 
 function hasSucceeded({ state, exitCode }: ServiceContainer): boolean {

@@ -1,5 +1,6 @@
 /** The diagnosis API: what the API server reports about the fleet or about single objects. Runs in browsers too. */
 import type { EndpointSlice } from '../../../crds/kubernetes/index.ts'
+import type { Run, Startup } from '../workloads/startup.ts'
 
 /**
  * GET returns a `FleetReport`; with `?unready`, the caller has found no ready server and the store gets less time to
@@ -92,6 +93,8 @@ export interface Assessment extends Explanation, Extent {
   /** The number of failed pods, instances or routes behind it, if it has any. */
   readonly affected?: number | undefined
   readonly operation?: Operation | undefined
+  /** On request, for a pod, Unit or workload whose members the caller may list. 0.5.0 does not report it. */
+  readonly startup?: (Pick<Startup, 'state' | 'remainingMs'> & { readonly runs: readonly Run[] }) | undefined
   /** For a Service: the connections that the client can test from the machines. */
   readonly probes?: { readonly machines: readonly string[]; readonly endpoints: readonly ReadyEndpoint[] } | undefined
 }
@@ -143,6 +146,8 @@ export interface ObjectQuery {
   readonly objects: readonly ObjectRef[]
   /** Also runs the scheduler's rules for each machine, which is too slow for polling. */
   readonly detailed?: boolean | undefined
+  /** Requests `Assessment.startup`, which reads every pod or instance of the objects. */
+  readonly startup?: boolean | undefined
   /** The results of `Assessment.probes`. */
   readonly attempts?: readonly ProbeResult[] | undefined
 }

@@ -5,10 +5,9 @@ import type { Unit } from '../../../crds/unit/unit.ts'
 import { controllerKind } from './owner-references.ts'
 import { podSources } from './pod-sources.ts'
 import { isActive, isPodAvailable } from './pod-state.ts'
+import { toPodRun, toUnitRun } from './runs.ts'
+import type { Run } from './startup.ts'
 import { failure, isRunningUnready, isUnitAvailable, unschedulableReason } from './unit-state.ts'
-
-/** How long a moved replica must stay available. One without a probe is briefly available even if it exits at once. */
-export const STABLE_MS = 2_000
 
 const STARTING = new Set(['ContainerCreating', 'PodInitializing'])
 
@@ -23,6 +22,7 @@ export interface Replica {
   readonly hasFailedToStart: boolean
   /** Completes a sentence that starts with the name. Meaningless while the replica is available. */
   readonly problem: string
+  readonly run: Run
 }
 
 /** Those of a namespace's pods that use one of the claims and are meant to keep running. */
@@ -41,6 +41,7 @@ export function toPodReplica(pod: Readonly<Pod>): Replica {
     hasFailed: false,
     hasFailedToStart: !isPodAvailable(pod) && listWaitingReasons(pod).some((reason) => !STARTING.has(reason)),
     problem: describePodProblem(pod),
+    run: toPodRun(pod),
   }
 }
 
@@ -61,6 +62,7 @@ export function toUnitReplica(unit: Readonly<Unit>): Replica {
     hasFailed,
     hasFailedToStart: hasFailed,
     problem: describeUnitProblem(unit),
+    run: toUnitRun(unit),
   }
 }
 

@@ -13,6 +13,7 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../crds/index.ts'
+import { findAvailability } from '../../../crds/machine/volume-transfer.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type RunningCommand, startCommand } from '../../support/clients/cli.ts'
 import { claimWorkloads } from '../../support/lab/claim-workloads.ts'
@@ -27,8 +28,11 @@ const SUCCEEDED = {
   hasReplacedData: true,
 } as const
 const REPLACED = { role: 'Kept', reason: 'Replaced', message: 'replaced' }
+const START_MS = Date.now()
 const STATUS = { type: 'merge', subresource: 'status' } as const
 let fleet: ControlPlane
+/** The controller's clock. By default it runs ten times as fast, which shortens the stability period. */
+let readClock = (): Date => new Date(START_MS + 10 * (Date.now() - START_MS))
 
 test.before(async () => {
   fleet = await startControlPlane({ controllers: false })
@@ -84,7 +88,7 @@ async function createApplication(namespace: string, podState?: string, nodeName 
 async function observe(namespace: string): Promise<Observed> {
   const { items: pods } = await fleet.admin.list(Pod, { namespace })
   const { items: machines } = await fleet.admin.list(Machine)
-  const observed: Partial<Observed> = { machines, listClaimPods: () => pods, now: new Date() }
+  const observed: Partial<Observed> = { machines, listClaimPods: () => pods, now: readClock() }
   return observed as Observed
 }
 
@@ -190,6 +194,22 @@ test('a restore without an application does not wait', async () => {
   const { code, stderr } = await (await replaceData('unused', 'restore')).ended
   assert.is(code, 0, stderr)
   assert.not.match(stderr, WAITING)
+})
+
+test('restore fails if the application crashes 3 s after it has become available', async () => {
+  let nowMs = Date.now()
+  readClock = () => new Date(nowMs)
+  await createApplication('relapse', 'Ready')
+  const command = await replaceData('relapse', 'restore --timeout 1s')
+  const findStabilizing = async () =>
+    (await fleet.admin.list(VolumeTransfer, { namespace: 'relapse' })).items.find(findAvailability)
+  const transfer = await until(findStabilizing, { what: 'the first report' })
+  nowMs += 3_000
+  await writeReport('relapse', reportRecovery(transfer, await observe('relapse')))
+  await setPodState('relapse', 'CrashLoopBackOff')
+  const { code, stderr } = await command.ended
+  assert.is(code, 1, stderr)
+  assert.match(stderr, 'was replaced, but its application is not available')
 })
 
 test.run()

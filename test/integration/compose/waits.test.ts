@@ -1,8 +1,9 @@
 // deadline: 120 s
-/** The results of `up`, `run` and `down` when their wait for the containers does not end normally. */
+/** The results of `up`, `run`, `start` and `down` when their wait for the containers does not end normally. */
 
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
+import { EXITED_CONDITION } from '../../../lib/domain/workloads/exits.ts'
 import { type CommandResult, runCommand, startCommand } from '../../support/clients/cli.ts'
 import { writeProject } from '../../support/compose/compose.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -54,6 +55,34 @@ test('run keeps waiting for its container during an outage of the server', async
     await endpoint.close()
   }
   assert.is((await runCommand(['compose', '-p', 'outage', 'down'], fleet)).code, 0)
+})
+
+test('start --wait fails like up --wait if a service with a health check exits with 0', async () => {
+  const compose = (...words: string[]) => runCommand(['compose', '-p', 'exits', ...words], fleet)
+  const deployed = await up('exits', { restart: undefined, healthcheck: { test: 'true' } }, '--wait', '--min-ready=0')
+  assert.is(deployed.code, 0, deployed.stderr)
+  assert.is((await compose('stop')).code, 0)
+  fleet.simulatedPods.hold(isPodOf('exits', 'web'))
+  const started = compose('start', '--wait')
+  const findPod = async () =>
+    (await fleet.admin.list(Pod, { namespace: 'exits' })).items.find(({ spec }) => spec.nodeName)
+  const { metadata } = await until(findPod, { what: 'the new pod', timeoutMs: 30_000 })
+  const state = { terminated: { exitCode: 0, reason: 'Completed' } }
+  const status = {
+    phase: 'Succeeded',
+    conditions: [{ type: EXITED_CONDITION, status: 'True' }],
+    containerStatuses: [{ name: 'web', image: 'busybox:1', imageID: '', ready: false, restartCount: 0, state }],
+  }
+  await fleet.admin.patch(Pod, metadata.name, {
+    namespace: 'exits',
+    type: 'merge',
+    subresource: 'status',
+    body: { status },
+  })
+  const { code, stderr } = await started
+  assert.is(code, 1, stderr)
+  assert.match(stderr, 'service web did not become healthy: Exited (0)')
+  assert.is((await compose('down')).code, 0)
 })
 
 test('down stops waiting when the machine is found lost, and fails only for a writer', async () => {

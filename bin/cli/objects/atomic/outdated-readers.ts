@@ -8,6 +8,9 @@ import { restartObject, toRestartPermission } from '../../workloads/restart.ts'
 import { findReaders, type Reader } from './readers.ts'
 import type { Baseline, Transaction } from './transaction.ts'
 
+/** Enough to stop at a reader that fails at once. The apply watches all of them afterward. */
+const READER_STABLE_MS = 2_000
+
 export function readsAtStart({ readAtStart }: Reader): boolean {
   return readAtStart.length > 0
 }
@@ -29,7 +32,7 @@ export async function restartOutdatedReaders(transaction: Transaction): Promise<
     if (!isRunning || !(await hasPermission(session, toRestartPermission(reader)))) continue
     const sources = reader.readAtStart.join(', ')
     out.note(`restarting ${name}, because it reads ${sources} only when it starts`)
-    if (await restartObject({ ...session, out }, reader, timeoutMs)) continue
+    if (await restartObject({ ...session, out }, reader, timeoutMs, READER_STABLE_MS)) continue
     transaction.unhealthyObjects = [reader]
     throw new CommandFailure([`error: ${name} did not become healthy with the new values of ${sources}`])
   }

@@ -1,16 +1,21 @@
 /** When a command stops waiting for a service. */
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
-import { describeProgress, evaluateGoal } from '../../../../bin/compose/commands/await-service.ts'
+import { describeGoal, describeProgress } from '../../../../bin/compose/commands/await-service.ts'
 import { describeStatus, toProgramExitCode } from '../../../../bin/compose/commands/container-status.ts'
-import { evaluateCondition } from '../../../../bin/compose/deploy/conditions.ts'
+import { describeStartup } from '../../../../bin/compose/deploy/conditions.ts'
 import { listContainers } from '../../../../bin/compose/service-state.ts'
+import { judgeStartup } from '../../../../lib/domain/workloads/startup.ts'
+
+function judge({ runs, goal, isBlocked }: ReturnType<typeof describeGoal>): string {
+  return judgeStartup(runs, goal, { nowMs: 0, isBlocked }).state
+}
 
 function evaluateRestoredJob(conditions: readonly object[]): string {
   const spec = { parallelism: 3, completions: 0 }
   const workload = { apiVersion: 'batch/v1', kind: 'Job', metadata: { name: 'seed' }, spec, status: { conditions } }
   const service = { workload, containers: listContainers(workload, []) }
-  return evaluateGoal(service as never, 'service_started', new Set(), new Date())
+  return judge(describeGoal(service as never, 'service_started', new Set()))
 }
 
 test('a restored Job with several replicas needs no pods once it is complete', () => {
@@ -52,8 +57,8 @@ test('a container that crashed has started, but not one whose command could not 
     for (const status of statuses) {
       const pods = [{ metadata, spec: { containers: [] }, status }] as never
       const service = { workload, containers: listContainers(workload, pods) }
-      assert.is(evaluateGoal(service as never, 'service_started', new Set(), new Date()), expected)
-      const asDependency = evaluateCondition(workload, 'service_started', { pods, jobs: [], slices: [] })
+      assert.is(judge(describeGoal(service as never, 'service_started', new Set())), expected)
+      const asDependency = judge(describeStartup(workload, 'service_started', { pods, jobs: [], slices: [] }))
       assert.is(asDependency === 'failed', expected === 'failed')
     }
   }

@@ -1,0 +1,81 @@
+/** Reads the runs of workloads, and follows the judgment of whether they are up (docs/design/startup.md). */
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { listRuns } from '../../../lib/domain/workloads/runs.ts'
+import { judgeStartup, type Run, type Startup, type StartupGoal } from '../../../lib/domain/workloads/startup.ts'
+import { assess } from '../client/diagnosis.ts'
+import { type FollowOptions, follow } from '../client/follow.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
+import type { Reference } from '../client/reference.ts'
+import type { Session } from '../client/session.ts'
+import { type Client, readMembers } from './members.ts'
+
+export type StartupTracker = (runs: readonly Run[], goal: StartupGoal, isBlocked?: boolean) => Startup
+
+/** Adds the present age to a run that the server has reported. */
+export type WithAge = (run: Run) => Run
+
+interface StartupWait<State> extends Pick<FollowOptions<State, State>, 'subject' | 'describe' | 'minIntervalMs'> {
+  readonly read: () => Promise<State>
+  /** The time by which the condition must be met, on the monotonic clock. */
+  readonly untilMs: number
+  /** Ends the wait although the judgment has not failed. */
+  readonly isFinal?: (state: State) => boolean
+}
+
+/** Time for the check that ends a period. */
+const LAST_CHECK_MS = 5_000
+
+/** Returns `judgeStartup` for one wait, with its clock and its memory. */
+export function trackStartup(): StartupTracker {
+  let previous: Startup | undefined
+  return (runs, goal, isBlocked) => {
+    previous = judgeStartup(runs, goal, { nowMs: performance.now(), memory: previous?.memory, isBlocked })
+    return previous
+  }
+}
+
+/** Resolves with the last state, also at the timeout. A period that has begun by then may end later. */
+export async function followStartup<State extends { readonly startup: Startup }>(
+  session: Session,
+  { untilMs, isFinal, ...options }: StartupWait<State>,
+): Promise<State> {
+  const followUntil = (timeoutMs: number, isOver: (startup: Startup) => boolean): Promise<State> =>
+    follow(session, {
+      ...options,
+      timeoutMs,
+      check: (state) => (isOver(state.startup) || isFinal?.(state) ? state : undefined),
+      onTimeout: (state) => state,
+    })
+  const isInPeriod = ({ state, relapsed }: Startup): boolean => state === 'stabilizing' && relapsed.length === 0
+  const last = await followUntil(untilMs - performance.now(), ({ state }) => state === 'met' || state === 'failed')
+  if (!isInPeriod(last.startup) || isFinal?.(last)) return last
+  return await followUntil(last.startup.remainingMs + LAST_CHECK_MS, (startup) => !isInPeriod(startup))
+}
+
+/** Returns the runs of each object, in order. There are none if it is missing, or if the caller may not list them. */
+export async function readRuns(session: Session, references: readonly Reference[]): Promise<(readonly Run[])[]> {
+  const assessments = await assess(session, references, { startup: true })
+  const runs: (readonly Run[])[] = []
+  for (const [at, reference] of references.entries())
+    runs.push(assessments[at]?.startup?.runs ?? (await readRunsWithoutAges(session, reference)))
+  return runs
+}
+
+/** For a server that does not report the runs, such as one of version 0.5.0. */
+async function readRunsWithoutAges(session: Session, reference: Reference): Promise<Run[]> {
+  const members = await readMembers(session, reference)
+    .catch(ignoreApiError(404))
+    .catch(warnIfForbidden(session, 'restarts and failures of single instances are not checked'))
+  return listRuns(members ?? [])
+}
+
+/** For a caller that reads the pods itself. Never rejects, because a run without an age is only observed for longer. */
+export async function readAges(client: Client, reference: Reference): Promise<WithAge> {
+  const [assessment] = await assess(client, [reference], { startup: true }).catch(() => [])
+  const readMs = performance.now()
+  const agesMs = new Map(assessment?.startup?.runs.map(({ id, ageMs }) => [id, ageMs]))
+  return (run) => {
+    const ageMs = agesMs.get(run.id)
+    return ageMs === undefined ? run : { ...run, ageMs: ageMs + performance.now() - readMs }
+  }
+}
