@@ -55,6 +55,7 @@ async function setUp(installed: PowerFleet, docker: UserDocker): Promise<ReadmeF
   const admin: Shell = (command) => workstation([...profile.map(({ text }) => text), command].join('\n'))
   const run = async (command: string): Promise<string> => {
     const { code, output } = await admin(command)
+    if (code !== 0) await admin('flotilla status; flotilla status --since 15m; kubectl get pods -A -o wide')
     assert.is(code, 0, `${command}\n${output}`)
     return output.trim()
   }
