@@ -58,6 +58,7 @@ export class ProjectLock {
     this.#report = report
     const request: Api['request'] = async (method, path, call) => {
       if (method !== 'GET') await this.#confirmHeld()
+      // biome-ignore lint/plugin: wraps the transport, to refuse writes once the lock is lost
       return await api.request(method, path, call)
     }
     this.session = { ...session, api: { ...api, request } }
@@ -156,6 +157,7 @@ export class ProjectLock {
 
   /** A failed renewal does not end the command, which can thus outlast a restart of the server. */
   async #keepRenewing(): Promise<void> {
+    // biome-ignore lint/plugin: renews the lease periodically
     while (!this.lost.aborted && (await sleep(systemClock, RENEW_INTERVAL_MS, this.#released.signal)))
       await this.#renew().catch(() => undefined)
   }

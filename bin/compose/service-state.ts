@@ -43,6 +43,10 @@ const STOPPED_REPLICAS = 'flotilla.dev/compose-stopped-replicas'
 /** The server adds these to a Job's template. */
 const GENERATED_JOB_LABEL = /^(batch\.kubernetes\.io\/)?(controller-uid|job-name)$/
 
+export function isJob(workload: ApiObject): workload is Job {
+  return workload.kind === 'Job'
+}
+
 /** Selects the workload's pods from those of its namespace. */
 export function listServicePods({ kind, metadata }: ApiObject, pods: readonly Pod[]): Pod[] {
   return pods.filter((pod) => {
@@ -88,7 +92,7 @@ export function findStartError(pod: Pod | undefined): string | undefined {
 /** The containers that have ended by themselves, and that nothing restarts. */
 export function listServiceExits(workload: ApiObject, pods: readonly Pod[]): ReplicaExit[] {
   const own = listServicePods(workload, pods)
-  if (workload.kind !== 'Job') return listExits(workload, own)
+  if (!isJob(workload)) return listExits(workload, own)
   const ended = own.filter(
     (pod) => isTerminal(pod) && !pod.metadata.deletionTimestamp && !findDisruptionTarget(pod.status),
   )
@@ -96,7 +100,7 @@ export function listServiceExits(workload: ApiObject, pods: readonly Pod[]): Rep
   const exits = ended.map(toReplicaExit)
   if (result === undefined || (result.isComplete ? exits.length > 0 : exits.some(isFailure))) return exits
   // Without its pods, a Job knows only whether it has succeeded.
-  const { metadata, status } = workload as Job
+  const { metadata, status } = workload
   const finishedAt = status?.conditions?.at(-1)?.lastTransitionTime ?? undefined
   return [{ podName: metadata.name, uid: '', exitCode: result.isComplete ? 0 : 1, finishedAt }]
 }
@@ -151,7 +155,7 @@ export function isRunningJob(job: ApiObject, pods: readonly Pod[]): boolean {
 export function planStart(workload: ApiObject, pods: readonly Pod[]): WorkloadChange | undefined {
   const exits = listServiceExits(workload, pods)
   if (exits.length === 0 && !isStopped(workload)) return undefined
-  if (workload.kind === 'Job' && !isRunningJob(workload, pods)) return recreateJob(workload, countReplicas(workload))
+  if (isJob(workload) && !isRunningJob(workload, pods)) return recreateJob(workload, countReplicas(workload))
   if (!isStopped(workload)) return { do: 'patch', patch: startExitedPatch(exits) }
   const replicas = Number(workload.metadata.annotations?.[STOPPED_REPLICAS] ?? 1)
   return replicas > 0 ? setReplicas(replicas, null) : undefined
@@ -168,7 +172,7 @@ export function planScale(
   const exits = listServiceExits(workload, pods)
   const annotations = exits.length > 0 ? startExitedPatch(exits).metadata.annotations : {}
   // A service that was scaled to zero has no container for a later start.
-  if (workload.kind !== 'Job') return setReplicas(replicas, replicas === 0 ? '0' : null, annotations)
+  if (!isJob(workload)) return setReplicas(replicas, replicas === 0 ? '0' : null, annotations)
   if (!scalesJobs || !isRunningJob(workload, pods)) return recreateJob(workload, replicas)
   return { do: 'patch', patch: { metadata: { annotations }, spec: { completions: replicas, parallelism: replicas } } }
 }
@@ -179,9 +183,9 @@ function setReplicas(replicas: number, stoppedReplicas: string | null, annotatio
 }
 
 /** Also restarts a Job, whose template is immutable. */
-export function recreateJob(job: ApiObject, replicas: number): WorkloadChange {
+export function recreateJob(job: Job, replicas: number): WorkloadChange {
   const { name, namespace, labels, annotations } = job.metadata
-  const { selector: _selector, suspend: _suspend, template, ...rest } = (job as Job).spec
+  const { selector: _selector, suspend: _suspend, template, ...rest } = job.spec
   const podLabels = Object.entries(template.metadata?.labels ?? {}).filter(([key]) => !GENERATED_JOB_LABEL.test(key))
   const spec = {
     ...rest,

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { isApiError } from '../../lib/client/api-error.ts'
 import { UPDATE_POLICIES } from '../../lib/client/resources.ts'
 import type { DaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
-import { type Api, listTimeoutMs } from '../cli/client/api.ts'
+import type { Api } from '../cli/client/api.ts'
 import { callRoute, createObject, listObjects, type Route } from '../cli/client/objects.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 
@@ -32,7 +32,7 @@ export function warnAboutFleetDefaults({ reboots, channel, network }: DaemonSett
 }
 
 async function createDefaultPolicy(api: Api, spec: object, { print, note, signal }: CommandContext): Promise<void> {
-  const { items } = await listObjects(api, UPDATE_POLICIES, { timeoutMs: listTimeoutMs(), signal })
+  const { items } = await listObjects(api, UPDATE_POLICIES, { signal })
   if (items.length > 0) {
     if (!items.some((policy) => contains(policy.spec, spec)))
       note('warning: the fleet already has a different UpdatePolicy, which is kept: see "flotilla get updatepolicies"')

@@ -8,7 +8,7 @@ import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
 import { readMembers } from '../../lib/domain/server-api/member-requests.ts'
 import { findHostMachines, isVoter, listMemberHosts } from '../../lib/domain/server-api/membership.ts'
 import { DATA_DIR } from '../../lib/os/installation.ts'
-import { listTimeoutMs, openApi } from '../cli/client/api.ts'
+import { openApi } from '../cli/client/api.ts'
 import { listObjects } from '../cli/client/objects.ts'
 
 interface JoinTarget {
@@ -64,7 +64,7 @@ export async function rejectDeadMembers(
   const api = openApi({ kubeconfig }, {})
   const target: JoinTarget = {
     readMembers: async () => (await readMembers(api, signal)) ?? [],
-    readMachines: async () => (await listObjects(api, MACHINES, { timeoutMs: listTimeoutMs(), signal })).items,
+    readMachines: async () => (await listObjects(api, MACHINES, { signal })).items,
     ownAddresses: advertiseHost === undefined ? localAddresses : [advertiseHost, ...localAddresses],
     ownMemberName: ownMember?.name,
   }

@@ -355,7 +355,6 @@ class StartFailedError extends Error {}
 /** If the service crashes, disables it to stop the restart loop and rejects with its last error. */
 async function waitUntilReady(part: Component, signal: AbortSignal, isReady: () => Promise<boolean>): Promise<void> {
   const restarts = await property(part, 'NRestarts')
-  const endMs = performance.now() + scaledTimeout(READY_TIMEOUT_MS)
   let nextPollMs = performance.now() + SYSTEMD_POLL_INTERVAL_MS
   const hasExited = async () => {
     if (performance.now() < nextPollMs) return false
@@ -369,11 +368,18 @@ async function waitUntilReady(part: Component, signal: AbortSignal, isReady: () 
       await systemctl('disable', '--now', serviceOf(part))
       throw new StartFailedError(`${serviceOf(part)} failed to start: ${why}`)
     }
-    if (performance.now() > endMs)
-      throw new Error(`${serviceOf(part)} is running but not ready yet: see "journalctl -fu flotilla-${part}"`)
     return undefined
   }
-  await waitFor(check, { what: serviceOf(part), timeoutMs: Number.POSITIVE_INFINITY, everyMs: POLL_MS, signal })
+  const onTimeout = (): never => {
+    throw new Error(`${serviceOf(part)} is running but not ready yet: see "journalctl -fu flotilla-${part}"`)
+  }
+  await waitFor(check, {
+    what: serviceOf(part),
+    timeoutMs: scaledTimeout(READY_TIMEOUT_MS),
+    onTimeout,
+    everyMs: POLL_MS,
+    signal,
+  })
 }
 
 async function readLastError(part: Component): Promise<string> {

@@ -4,7 +4,6 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { captureOutput, runOnMachine } from '../../lib/client/exec.ts'
 import { MACHINES } from '../../lib/client/resources.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
-import { listTimeoutMs } from '../cli/client/api.ts'
 import { listObjects } from '../cli/client/objects.ts'
 import type { Session } from '../cli/client/session.ts'
 import type { RunScript } from './live-restore/enable.ts'
@@ -19,7 +18,7 @@ export async function configureMachines(
   names: readonly string[],
   configure: (machine: Readonly<Machine>) => Promise<string>,
 ): Promise<string[]> {
-  const { items } = await listObjects(api, MACHINES, { timeoutMs: listTimeoutMs(), signal })
+  const { items } = await listObjects(api, MACHINES, { signal })
   const known = items.map((machine) => ({ machine, target: machine.metadata.name }))
   const unknown = names.find((name) => !known.some(({ target }) => target === name))
   if (unknown !== undefined) throw new Error(`there is no machine ${unknown}; run "flotilla get machines" to list them`)

@@ -85,9 +85,9 @@ function describeWorkload(
 ): Application {
   const { metadata, spec } = workload
   const { name, namespace = '' } = metadata
-  const template = spec.template as Pod
-  const labels = template.metadata.labels ?? {}
-  const isCompose = isComposeObject(template)
+  const template = { spec: spec.template.spec ?? { containers: [] } }
+  const labels = spec.template.metadata?.labels ?? {}
+  const isCompose = isComposeObject({ metadata: { labels } })
   const pods = facts.pods.filter(
     (pod) => pod.metadata.namespace === namespace && isActive(pod) && selects(spec.selector, pod.metadata.labels),
   )
@@ -118,7 +118,7 @@ function describeWorkload(
 }
 
 /** A container's request defaults to its limit. */
-function hasRequest({ spec }: Readonly<Pod>, resource: string): boolean {
+function hasRequest({ spec }: Pick<Pod, 'spec'>, resource: string): boolean {
   if (resource in (podLevelResources(spec)?.requests ?? {})) return true
   return spec.containers.every(({ resources }) => resource in { ...resources?.limits, ...resources?.requests })
 }

@@ -1,8 +1,6 @@
 /** The facts by which the items of the checklist are judged. */
 
 import type { DNSName } from '../../crds/dns/dns-name.ts'
-import type { ObjectOf } from '../../crds/kind/kind.ts'
-import type { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
 import * as resources from '../../lib/client/resources.ts'
 import type { StoredToken } from '../../lib/domain/access/bootstrap-token.ts'
 import type { Assessment } from '../../lib/domain/diagnosis/report.ts'
@@ -15,18 +13,6 @@ import type { Host } from './hosts.ts'
 export type Observed<T> = { readonly value: T } | { readonly error: string }
 export type ObservedByName<T> = ReadonlyMap<string, Observed<T>>
 
-const AUTOSCALERS: resources.ResourceType<ObjectOf<typeof HorizontalPodAutoscaler>> = {
-  group: 'autoscaling',
-  version: 'v2',
-  versions: ['v2'],
-  kind: 'HorizontalPodAutoscaler',
-  plural: 'horizontalpodautoscalers',
-  singular: 'horizontalpodautoscaler',
-  shortNames: ['hpa'],
-  categories: [],
-  namespaced: true,
-}
-
 /** The facts that are all objects of a kind. */
 export const LISTED_KINDS = {
   machines: resources.MACHINES,
@@ -38,7 +24,7 @@ export const LISTED_KINDS = {
   daemonSets: resources.DAEMON_SETS,
   services: resources.SERVICES,
   ingressClasses: resources.INGRESS_CLASSES,
-  autoscalers: AUTOSCALERS,
+  autoscalers: resources.AUTOSCALERS,
   budgets: resources.DISRUPTION_BUDGETS,
   volumes: resources.VOLUMES,
   claims: resources.CLAIMS,

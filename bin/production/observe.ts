@@ -18,7 +18,6 @@ import { CONTROL_PLANE } from '../../lib/domain/diagnosis/report.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { listTimeoutMs } from '../cli/client/api.ts'
 import { assess } from '../cli/client/diagnosis.ts'
 import { requireSupportedServer } from '../cli/client/fleet-info.ts'
 import { callRoute, listObjects, type Route, type Selection } from '../cli/client/objects.ts'
@@ -115,7 +114,7 @@ async function listLive<R extends ResourceType>(
   type: R,
   selection: Selection = {},
 ): Promise<readonly ObjectOfType<R>[]> {
-  const { items } = await listObjects(api, type, { ...selection, timeoutMs: listTimeoutMs(), signal })
+  const { items } = await listObjects(api, type, { ...selection, signal })
   return items.filter(({ metadata }) => metadata.deletionTimestamp === undefined)
 }
 

@@ -100,6 +100,7 @@ export function waitForMachinesReady(registry: Registry, names: readonly string[
 function missing(registry: Registry, names: readonly string[]): string[] {
   return names.filter((name) => {
     const entry = registry.find({ kind: Machine, namespace: undefined, name })
+    // biome-ignore lint/plugin: reads the server's registry, which is untyped
     return !isMachineReady(entry && (objectOf(entry) as unknown as Machine))
   })
 }

@@ -3,6 +3,7 @@
 import type { DNSName } from '../../crds/dns/dns-name.ts'
 import type * as kinds from '../../crds/index.ts'
 import type { ApiObject, ObjectOf } from '../../crds/kind/kind.ts'
+import type { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
 import type { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
 import type { NotificationReceiver } from '../../crds/notification/receiver.ts'
 import type { Requests } from './transport.ts'
@@ -220,6 +221,12 @@ export const DISRUPTION_BUDGETS = builtIn<kinds.PodDisruptionBudget>(
   'poddisruptionbudgets',
   'pdb',
 )
+/** In the version that has all their fields. */
+export const AUTOSCALERS: ResourceType<HorizontalPodAutoscaler> = {
+  ...builtIn<HorizontalPodAutoscaler>('autoscaling', 'HorizontalPodAutoscaler', 'horizontalpodautoscalers', 'hpa'),
+  version: 'v2',
+  versions: ['v2'],
+}
 
 /** The kinds that own pods. */
 export const WORKLOAD_TYPES = [DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS, JOBS, CRON_JOBS] as const

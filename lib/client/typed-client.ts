@@ -1,6 +1,6 @@
 /**
- * The typed client on a command's connection. It is not part of `Api`, because it loads the schemas of the kinds, and
- * most commands start faster without them.
+ * The controllers' client on a command's connection, for code that both run. Commands themselves use
+ * bin/cli/client/objects.ts, which does not load the schemas of the kinds.
  */
 import { createObjectClient, type ObjectClient } from './client.ts'
 import type { Requests } from './transport.ts'

@@ -5,7 +5,7 @@ import type { Secret } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
 import { retryOnConflict } from '../../../lib/client/conflicts.ts'
-import { MACHINES, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
+import { MACHINES, SECRETS } from '../../../lib/client/resources.ts'
 import {
   buildCaRotationSecret,
   CA_ROTATION_NAMESPACE,
@@ -19,7 +19,6 @@ import {
   readCaRotation,
   usesNewCa,
 } from '../../../lib/domain/access/ca-rotation.ts'
-import { listTimeoutMs } from '../client/api.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import { follow } from '../client/follow.ts'
 import { createObject, listObjects, readObjectIfExists, updateObject } from '../client/objects.ts'
@@ -59,7 +58,7 @@ export async function rotateCa(session: Session, options: WaitOptions): Promise<
   if (previous && hasReachedStage(readCaRotation(previous).stage, 'serving'))
     throw new Error('the previous CA rotation is still finishing; retry when "flotilla ca status" shows none')
   const secret = buildCaRotationSecret(NEW_CA_ROTATION)
-  await createObject<ResourceType>(api, SECRETS, secret, { signal }).catch(ignoreApiError(409))
+  await createObject(api, SECRETS, secret, { signal }).catch(ignoreApiError(409))
   const rotation = await waitForRotation(session, isSigningEverywhere, timeoutMs)
   if (typeof rotation === 'string') return reportEnd(session, rotation)
   // Saves the new CA in a kubeconfig with a token. If this fails, the next command does it.
@@ -170,7 +169,7 @@ async function readRotationSecret({ api, signal }: Session): Promise<Secret | un
 }
 
 async function listMachines({ api, signal }: Session): Promise<readonly Machine[]> {
-  const { items } = await listObjects(api, MACHINES, { timeoutMs: listTimeoutMs(), signal })
+  const { items } = await listObjects(api, MACHINES, { signal })
   return items
 }
 

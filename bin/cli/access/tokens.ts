@@ -6,7 +6,7 @@ import { humanDuration } from '../../../crds/kind/age.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { ENDPOINT_SLICES, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
+import { ENDPOINT_SLICES, SECRETS } from '../../../lib/client/resources.ts'
 import { formatServerUrl } from '../../../lib/client/server-addresses.ts'
 import {
   hasExpired,
@@ -58,7 +58,7 @@ export async function createToken(session: Session, options: TokenOptions): Prom
     await reachableServer(session),
     keyHash(new X509Certificate(requireCaCertificate(session)).publicKey),
   ]
-  await createObject<ResourceType>(api, SECRETS, secret, { signal })
+  await createObject(api, SECRETS, secret, { signal })
   const token = `${parts.id}.${parts.secret}`
   const invitation = { server: new URL(server), token, caHash, asServer: options.server === true }
   await out.line(options.url ? formatJoinUrl(invitation) : formatJoinCommand(invitation))

@@ -3,7 +3,7 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { ignoreApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
-import { type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
+import { SECRETS } from '../../../lib/client/resources.ts'
 import { withServerContexts } from '../../../lib/client/server-contexts.ts'
 import { TOKEN_NAMESPACE } from '../../../lib/domain/access/bootstrap-token.ts'
 import {
@@ -57,7 +57,7 @@ export async function prepareIssuer(session: Session): Promise<Issuer> {
     const token = newUserToken()
     const secret = userTokenSecret(token, user, TOKEN_NAMESPACE)
     const annotated = { ...secret, metadata: { ...secret.metadata, annotations } }
-    await createObject<ResourceType>(api, SECRETS, annotated, { signal })
+    await createObject(api, SECRETS, annotated, { signal })
     const content = { server, caCertificate, user, namespace, tlsServerName: 'flotilla' }
     const kubeconfig = renderKubeconfig({ ...content, token: `${token.id}.${token.secret}` })
     return fleet ? withServerContexts(kubeconfig, { fleet }) : kubeconfig

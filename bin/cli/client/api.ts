@@ -47,14 +47,8 @@ type Environment = Readonly<Record<string, string | undefined>>
 type WarningHandler = (text: string) => void
 
 const PONG_TIMEOUT_MS = 15_000
-const LIST_TIMEOUT_MS = 30_000
 const NO_QUORUM =
   'Unless this computer is cut off, the fleet has no quorum: after a restart, a server answers only once most servers are running.'
-
-/** The time limit for a list that may be long, or that a busy server must still answer. */
-export function listTimeoutMs(): number {
-  return scaledTimeout(LIST_TIMEOUT_MS)
-}
 
 /** Reads the kubeconfig, throwing if there is none. The first call connects to any healthy server of its fleet. */
 export function openApi(choice: KubeconfigChoice, env: Environment, onWarning?: WarningHandler): Api {

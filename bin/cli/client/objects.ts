@@ -13,6 +13,7 @@ import {
   type ResourceType,
 } from '../../../lib/client/resources.ts'
 import type { RequestOptions, Requests } from '../../../lib/client/transport.ts'
+import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 
 export type CallOptions = Pick<RequestOptions, 'query' | 'headers' | 'accept' | 'timeoutMs' | 'signal' | 'onWarning'>
 
@@ -75,6 +76,7 @@ const PATCH_TYPES = {
   json: 'application/json-patch+json',
 } as const
 const MAX_PATCH_ATTEMPTS = 5
+const LIST_TIMEOUT_MS = 30_000
 
 export async function callRoute<Result, Body>(
   api: Requests,
@@ -109,7 +111,11 @@ export async function listObjects<R extends ResourceType>(
 ): Promise<ObjectList<ObjectOfType<R>>> {
   const query = { ...options.query, labelSelector, fieldSelector }
   const path = collectionPath(type, options.namespace)
-  const { items = [], metadata } = await send<ListResponse<ObjectOfType<R>>>(api, 'GET', path, { ...options, query })
+  const { items = [], metadata } = await send<ListResponse<ObjectOfType<R>>>(api, 'GET', path, {
+    timeoutMs: scaledTimeout(LIST_TIMEOUT_MS),
+    ...options,
+    query,
+  })
   // List items of built-in Kubernetes kinds omit apiVersion and kind.
   const identity = { apiVersion: apiVersionOf(type), kind: type.kind }
   return { items: items.map((item) => ({ ...item, ...identity })), resourceVersion: metadata?.resourceVersion ?? '' }

@@ -1,5 +1,5 @@
 /** Reads the objects behind Ingresses. */
-import { INGRESS_CLASSES, INGRESSES, type ResourceType } from '../../../lib/client/resources.ts'
+import { INGRESS_CLASSES, INGRESSES } from '../../../lib/client/resources.ts'
 import { CLASS_NAME, type Ingress, type IngressClass } from '../../../lib/domain/ingress/class.ts'
 import { readIngressClasses } from '../client/fleet-info.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
@@ -10,14 +10,6 @@ type Reader = Pick<Session, 'api' | 'signal'>
 /** Undefined until the controllers have created it. */
 export async function readBuiltInClass({ api, signal }: Reader): Promise<IngressClass | undefined> {
   return await readObjectIfExists(api, INGRESS_CLASSES, CLASS_NAME, { signal })
-}
-
-export async function listAll<T>(
-  { api, signal }: Reader,
-  type: ResourceType,
-  namespace?: string,
-): Promise<readonly Readonly<T>[]> {
-  return (await listObjects(api, type, { namespace, signal })).items as unknown as readonly Readonly<T>[]
 }
 
 export interface Routing {

@@ -55,6 +55,7 @@ export function createLiveMerge(): LiveMerge {
     async *take(signal) {
       while (!signal.aborted) {
         await waitForLines(signal)
+        // biome-ignore lint/plugin: collects the entries of several streams, to order them
         if (!isFlood(waiting.flatMap(({ batch }) => batch))) await sleep(systemClock, WINDOW_MS, signal)
         const taken = waiting
         waiting = []

@@ -74,6 +74,7 @@ export async function* readSource(
     }
     if (state.disconnects === NOTICE_AFTER_DISCONNECTS)
       onNotice(`the log of ${sourceName(source)} is unavailable; retrying`)
+    // biome-ignore lint/plugin: backs off before it reconnects a stream
     await sleep(systemClock, backoff.nextMs(), signal)
   }
 }

@@ -3,7 +3,6 @@ import { MACHINES, SUBNETS } from '../../../lib/client/resources.ts'
 import { describeBackend, formatCancelCommand, readPendingSwitch } from '../../../lib/domain/network/backend.ts'
 import { type Network, readSubnets } from '../../../lib/domain/network/subnet-network.ts'
 import { describeWait, type Fleet, findBlockers } from '../../../lib/domain/network/wireguard-switch.ts'
-import { listTimeoutMs } from '../client/api.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
@@ -20,9 +19,8 @@ export interface FleetNetwork extends Fleet {
 
 /** Rejects if the root Subnet is invalid. */
 export async function readFleetNetwork({ api, signal }: Session): Promise<FleetNetwork> {
-  const options = { timeoutMs: listTimeoutMs(), signal }
-  const { items: subnets } = await listObjects(api, SUBNETS, options)
-  const { items: machines } = await listObjects(api, MACHINES, options)
+  const { items: subnets } = await listObjects(api, SUBNETS, { signal })
+  const { items: machines } = await listObjects(api, MACHINES, { signal })
   const { root, network, faults } = readSubnets(subnets)
   if (root && !network)
     throw new Error(`Subnet ${root.metadata.name} is invalid: ${faults.get(root.metadata.name)?.message}`)

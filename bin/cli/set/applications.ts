@@ -6,6 +6,7 @@ import type { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscali
 import { isParent, parentName } from '../../../crds/unit/unit-set.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
 import {
+  AUTOSCALERS,
   CRON_JOBS,
   DAEMON_SETS,
   DEPLOYMENTS,
@@ -20,7 +21,6 @@ import { createObject, listObjects, patchObject, readObject } from '../client/ob
 import { type Permission, permissionFor, requirePermissions } from '../client/permissions.ts'
 import { formatReference, type Reference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
-import { AUTOSCALERS } from '../objects/autoscalers.ts'
 import { isSameType } from '../workloads/members.ts'
 import {
   type Application,

@@ -23,7 +23,7 @@ import { parseReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type PeriodFlags, parsePeriod } from '../journal/since.ts'
 import { hasPods, readMembers } from '../workloads/members.ts'
-import { formatUsageTable, formatWhen, GAP, summarizeUsage, type UsageSummary } from './usage-summary.ts'
+import { formatUsageTable, formatWhen, NO_SAMPLE_MARK, summarizeUsage, type UsageSummary } from './usage-summary.ts'
 
 export interface TopOptions extends PeriodFlags {
   readonly sortBy: string
@@ -73,7 +73,9 @@ export async function topHistory(session: Session, words: readonly string[], opt
     const nameOf = ({ kind, name }: UsageSummary) => (kind === listedKind ? name : `${kind.toLowerCase()}/${name}`)
     const named = rows.map((row) => ({ ...row, name: nameOf(row) }))
     await out.write(formatUsageTable(named, out.paint))
-    out.note(`since ${formatWhen(first.start)}, in steps of ${first.stepSeconds / 60} min; ${GAP} means no data`)
+    out.note(
+      `since ${formatWhen(first.start)}, in steps of ${first.stepSeconds / 60} min; ${NO_SAMPLE_MARK} means no data`,
+    )
   }
   return 0
 }

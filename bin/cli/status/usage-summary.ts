@@ -72,7 +72,7 @@ function sum(values: readonly number[]): number {
 }
 
 const BARS = '▁▂▃▄▅▆▇█'
-export const GAP = '·'
+export const NO_SAMPLE_MARK = '·'
 const SPARKLINE_WIDTH = 12
 
 /** Each character shows the peak of its steps. Only zero gets the lowest bar. */
@@ -82,7 +82,7 @@ function sparkline(values: Values): string {
   const startOf = (index: number): number => Math.floor((index * values.length) / width)
   return Array.from({ length: width }, (_, index) => {
     const known = measured(values.slice(startOf(index), startOf(index + 1)))
-    return known.length === 0 ? GAP : BARS[Math.ceil((Math.max(...known) / peak) * (BARS.length - 1))]
+    return known.length === 0 ? NO_SAMPLE_MARK : BARS[Math.ceil((Math.max(...known) / peak) * (BARS.length - 1))]
   }).join('')
 }
 

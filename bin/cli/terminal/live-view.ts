@@ -31,6 +31,7 @@ export async function runLiveView(session: Session, frame: (signal: AbortSignal)
         errorText = describeFailure(error)
       }
       await draw(session, shown, errorText)
+      // biome-ignore lint/plugin: redraws until Ctrl-C, and awaits no result
     } while (await sleep(systemClock, REFRESH_MS, signal))
   } finally {
     if (shown !== undefined) await out.write(FOLD_LINES)

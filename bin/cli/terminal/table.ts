@@ -31,7 +31,7 @@ export interface TablePrinter {
   print(rows: readonly Row[], first?: readonly string[]): string
 }
 
-const GAP = '   '
+const COLUMN_GAP = '   '
 /** Columns whose values are colored. */
 const STATE_COLUMNS = new Set(['ACTIVE', 'SUB', 'READY', 'STATUS', 'TYPE'])
 
@@ -80,7 +80,7 @@ function formatLines(
   const padded = cells.map(
     (cell, at) => show(cell, at) + (at === last ? '' : ' '.repeat((widths[at] ?? 0) - cell.length)),
   )
-  return `${padded.join(GAP).trimEnd()}\n`
+  return `${padded.join(COLUMN_GAP).trimEnd()}\n`
 }
 
 function cellText(value: unknown): string {

@@ -140,7 +140,7 @@ async function rollOut(session: Session, workload: Reference, pods: readonly Pod
     signal,
   })
   for (const pod of blocking) await evict(session, pod, limits.untilMs)
-  return await waitFor(session, workload, limits)
+  return await waitUntilUp(session, workload, limits)
 }
 
 function ownerOf(pod: Pod, label: string): Reference {
@@ -164,7 +164,7 @@ async function replacePod(session: Session, pod: Pod, owner: Reference, limits: 
   const known = new Set((await readActivePods(session, owner)).map(({ metadata }) => metadata.uid))
   if (!known.has(pod.metadata.uid)) {
     out.note(`${label} has already stopped`)
-    return await waitFor(session, owner, limits)
+    return await waitUntilUp(session, owner, limits)
   }
   await evict(session, pod, limits.untilMs)
   out.note(`  ${label} is stopping`)
@@ -177,7 +177,7 @@ async function replacePod(session: Session, pod: Pod, owner: Reference, limits: 
       throw new Error(`timed out: ${label} was not replaced: flotilla why ${formatReference(owner)}`)
     },
   })
-  const isUp = await waitFor(session, referenceOf(successor), limits)
+  const isUp = await waitUntilUp(session, referenceOf(successor), limits)
   if (isUp) await out.line(`${label} replaced by ${formatReference(referenceOf(successor))}`)
   return isUp
 }
@@ -200,7 +200,7 @@ function evictionRoute(name: string, namespace: string | undefined): Route<unkno
   return { method: 'POST', path: `${objectPath(PODS, name, namespace)}/eviction` }
 }
 
-async function waitFor(session: Session, reference: Reference, limits: Limits): Promise<boolean> {
+async function waitUntilUp(session: Session, reference: Reference, limits: Limits): Promise<boolean> {
   const failure = await waitUntilHealthy(session, [reference], limits)
   if (failure) await printFailure(session, failure)
   return failure === undefined

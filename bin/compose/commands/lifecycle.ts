@@ -22,6 +22,7 @@ import { createReporter, type Reporter } from '../report.ts'
 import { readHistory } from '../revisions/store.ts'
 import {
   countReplicas,
+  isJob,
   isStopped,
   planScale,
   planStart,

@@ -1,7 +1,8 @@
 /** Turns a service and a condition of `depends_on` into the runs and the goal that `judgeStartup` takes. Pure. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
-import type { Deployment, Pod } from '../../../crds/kubernetes/index.ts'
+import { recordAt } from '../../../crds/kind/record.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../../crds/kubernetes/well-known-keys.ts'
 import { isFailure, listExits, type ReplicaExit } from '../../../lib/domain/workloads/exits.ts'
 import { isCountedAsActive } from '../../../lib/domain/workloads/replacement.ts'
@@ -11,6 +12,7 @@ import { resultOf } from '../../cli/objects/atomic/targets.ts'
 import type { DependencyCondition } from '../schema.ts'
 import { countReplicas, findStartError, isStopped, listContainers } from '../service-state.ts'
 import type { Observed } from './namespace-watch.ts'
+import { podAnnotations, podSpec } from './state.ts'
 
 export const CONDITION_VERBS: Readonly<Record<DependencyCondition, string>> = {
   service_started: 'start',
@@ -92,15 +94,14 @@ function hasStartError(workload: ApiObject, { pods }: Observed): boolean {
 
 /** A service with neither ports nor a health check may be a task, such as a seed. */
 function isServer(workload: ApiObject): boolean {
-  const { containers = [] } = (workload as Deployment).spec.template.spec ?? {}
+  const { containers } = podSpec(workload)
   return containers.some(({ ports = [], readinessProbe }) => ports.length > 0 || readinessProbe !== undefined)
 }
 
 function listCurrentExits(workload: ApiObject, { pods }: Observed): ReplicaExit[] {
   const current = pods.filter((pod) => hasCurrentTemplate(pod, workload))
-  const { metadata, status } = workload as Deployment
   // The recorded exits may be those of the previous template.
-  const isRecordCurrent = status?.observedGeneration === metadata.generation
+  const isRecordCurrent = recordAt(workload, 'status')?.observedGeneration === workload.metadata.generation
   return listExits(workload, current).filter(
     ({ uid }) => isRecordCurrent || current.some((pod) => pod.metadata.uid === uid),
   )
@@ -115,7 +116,7 @@ export function listCurrentPods(workload: ApiObject, { pods }: Observed): Pod[] 
 export function hasCurrentTemplate({ metadata }: Pod, workload: ApiObject): boolean {
   const owner = controllerOf(metadata)
   if (workload.kind === 'Job') return owner?.uid === workload.metadata.uid
-  const annotations = Object.entries((workload as Deployment).spec.template.metadata?.annotations ?? {})
+  const annotations = Object.entries(podAnnotations(workload))
   return owner !== undefined && annotations.every(([key, value]) => metadata.annotations?.[key] === value)
 }
 

@@ -3,8 +3,7 @@
 import { type Move, type MoveReason, moveReason } from '../../../controllers/rebalance/move.ts'
 import { rebalance as run } from '../../../controllers/rebalance/run.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import { createObjectClient, type ObjectClient } from '../../../lib/client/client.ts'
-import type { Requests } from '../../../lib/client/transport.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import { type Permission, requirePermissions } from '../../cli/client/permissions.ts'
 import type { Session } from '../../cli/client/session.ts'
 
@@ -38,18 +37,11 @@ export async function rebalance({ api, out, signal }: Session, options: Options)
     for (const { name } of move.group) moves.push({ name, from: move.from, to: machine, reason: moveReason(move) })
     if (!output && !dryRun) await out.line(`  ready on ${machine}`)
   }
-  const client = createControllerClient(api)
+  // biome-ignore lint/plugin: the rebalance loop is shared with the controllers, so it needs their client
+  const client = typedClient(api)
   const kept = await run({ client, signal, dryRun, timeoutMs, beforeMove, afterMove })
   if (output) return out.line(JSON.stringify({ moves, kept }, null, 4))
   for (const [name, reason] of Object.entries(kept)) await out.line(`${name} stays: ${reason}`)
   const outcome = dryRun ? 'would move' : 'moved'
   await out.line(moves.length === 0 ? 'nothing to move' : `${moves.length} ${outcome}`)
-}
-
-/** The rebalance loop is shared with the controllers, so it needs their client on the command's connection. */
-function createControllerClient(api: Requests): ObjectClient {
-  return createObjectClient(async <T>(...call: Parameters<Requests['request']>): Promise<T> => {
-    const { value } = await api.request(...call)
-    return value as T
-  })
 }

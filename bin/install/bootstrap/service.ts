@@ -60,16 +60,14 @@ export async function startBootstrap(request: BootstrapRequest, session: Install
 export async function waitForBootstrap(url: string, session: InstallContext, timeoutMs: number): Promise<boolean> {
   const directory = stateDirectory(DATA_DIR, parseBootstrapUrl(url))
   if ((await hasJoined(url)) || (await isMemberOfAnotherFleet(url))) return true
-  const endMs = performance.now() + timeoutMs
   let lastMessage: string | undefined
   const check = async (): Promise<boolean | undefined> => {
     const progress = await readProgress(directory)
     if (progress?.phase === 'failed') throw new BootstrapFailedError(progress.message)
     if (progress !== undefined && progress.message !== lastMessage) await session.print(progress.message)
     lastMessage = progress?.message
-    if (progress?.phase === 'ready') return true
-    return performance.now() >= endMs ? false : undefined
+    return progress?.phase === 'ready' ? true : undefined
   }
   const { signal } = session
-  return await waitFor(check, { what: 'the bootstrap', timeoutMs: Number.POSITIVE_INFINITY, everyMs: POLL_MS, signal })
+  return await waitFor(check, { what: 'the bootstrap', timeoutMs, onTimeout: () => false, everyMs: POLL_MS, signal })
 }

@@ -2,7 +2,7 @@
 import { createHash, X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
+import { SECRETS } from '../../../lib/client/resources.ts'
 import {
   hasExpired,
   MACHINE_BOOTSTRAPPERS_GROUP,
@@ -43,7 +43,7 @@ export async function createMachineToken(api: Api, url: BootstrapUrl, signal: Ab
     groups: [MACHINE_BOOTSTRAPPERS_GROUP],
     description: 'bootstrap URL',
   }
-  await createObject<ResourceType>(api, SECRETS, tokenSecret(url.token, terms), { signal }).catch(ignoreApiError(409))
+  await createObject(api, SECRETS, tokenSecret(url.token, terms), { signal }).catch(ignoreApiError(409))
 }
 
 export async function isMachineTokenValid(api: Api, { token }: BootstrapUrl, signal: AbortSignal): Promise<boolean> {
@@ -65,7 +65,7 @@ export async function createServerToken(api: Api, host: Peer, signal: AbortSigna
     description: `bootstrap of the server ${host.address}`,
   })
   await deleteServerToken(api, host, signal)
-  await createObject<ResourceType>(api, SECRETS, secret, { signal })
+  await createObject(api, SECRETS, secret, { signal })
   return `${token.id}.${token.secret}`
 }
 

@@ -3,8 +3,10 @@
  * `kube-system/bootstrap-token-<id>`, so that its tools can list and revoke them. For tokens that Flotilla creates,
  * only a hash of the secret part is stored.
  */
+
 import { createHash, randomInt, timingSafeEqual } from 'node:crypto'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Secret } from '../../../crds/kubernetes/index.ts'
 
 export const TOKEN_NAMESPACE = 'kube-system'
 export const TOKEN_TYPE = 'bootstrap.kubernetes.io/token'
@@ -56,7 +58,7 @@ export interface BootstrapTokenOptions {
   readonly description?: string | undefined
 }
 
-export function tokenSecret({ id, secret }: TokenParts, terms: BootstrapTokenOptions): ApiObject {
+export function tokenSecret({ id, secret }: TokenParts, terms: BootstrapTokenOptions): Secret {
   const { expiresAt, uses, groups, description } = terms
   return {
     apiVersion: 'v1',

@@ -2,8 +2,10 @@
  * State of a CA rotation. The Secret `kube-system/flotilla-authority` records the overall stage and each server's
  * progress, from `flotilla ca rotate` until the old CA is no longer trusted.
  */
+
 import * as z from 'zod'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Secret } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 
 export const CA_ROTATION_NAMESPACE = 'kube-system'
@@ -64,7 +66,7 @@ export const encodeCaRotation = (replacement: CaRotation) => ({
   replacement: Buffer.from(JSON.stringify(replacement)).toString('base64'),
 })
 
-export function buildCaRotationSecret(replacement: CaRotation): ApiObject {
+export function buildCaRotationSecret(replacement: CaRotation): Secret {
   return {
     apiVersion: 'v1',
     kind: 'Secret',

@@ -4,6 +4,7 @@
 
 import type { TokenHolder } from '../../../crds/access/identity.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { Secret } from '../../../crds/kubernetes/index.ts'
 import { createTokenFormat, hashOf, isEqualConstantTime, TOKEN_NAMESPACE, type TokenParts } from './bootstrap-token.ts'
 
 export const USER_TOKEN_TYPE = 'flotilla.dev/user-token'
@@ -26,7 +27,7 @@ export const userTokenName = (id: string): string => NAME_PREFIX + id
 /** The binding that `flotilla user create` writes. */
 export const userBindingName = (user: string): string => `flotilla:user:${user}`
 
-export function userTokenSecret({ id, secret }: TokenParts, user: string, namespace: string): ApiObject {
+export function userTokenSecret({ id, secret }: TokenParts, user: string, namespace: string): Secret {
   return {
     apiVersion: 'v1',
     kind: 'Secret',

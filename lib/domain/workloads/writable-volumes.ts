@@ -5,7 +5,7 @@ import { isWithin } from '../backups/state-directories.ts'
 const SYSTEM_PATHS = ['/dev', '/proc', '/run', '/sys', '/var/run', '/etc/localtime', '/etc/timezone']
 
 /** The volumes that a container of the pod mounts for writing. */
-export function writableVolumes({ spec }: Readonly<Pod>): NonNullable<Pod['spec']['volumes']> {
+export function writableVolumes({ spec }: Pick<Pod, 'spec'>): NonNullable<Pod['spec']['volumes']> {
   const mounts = [...spec.containers, ...(spec.initContainers ?? [])].flatMap(({ volumeMounts = [] }) => volumeMounts)
   return (spec.volumes ?? []).filter(({ name }) => mounts.some((mount) => mount.name === name && !mount.readOnly))
 }

@@ -47,11 +47,13 @@ export async function acquire(candidate: Candidate, signal: AbortSignal): Promis
       if ('sentMs' in found) return found
       candidate.onHeldByOther(found.node)
       if (await waitForRelease(candidate, found, signal)) backoff.reset()
+      // biome-ignore lint/plugin: backs off between attempts at the legacy API
       else await sleep(clock, backoff.nextMs(), signal)
     } catch (error) {
       signal.throwIfAborted()
       if (!(error instanceof UnavailableError)) throw error
       onUnavailable(error)
+      // biome-ignore lint/plugin: backs off between attempts at the legacy API
       await sleep(clock, backoff.nextMs(), signal)
     }
     signal.throwIfAborted()

@@ -6,7 +6,7 @@ import { controllerOf } from '../../../../crds/kind/owners.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
 import { retry } from '../../../../lib/async/retry.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
-import { PODS } from '../../../../lib/client/resources.ts'
+import { AUTOSCALERS, PODS } from '../../../../lib/client/resources.ts'
 import { editableContent, specOf } from '../../../../lib/domain/history/content.ts'
 import { diffFields, summarizeDifferences } from '../../../../lib/domain/history/field-differences.ts'
 import { fieldManagerOf } from '../../../../lib/domain/manifests/apply-object.ts'
@@ -18,7 +18,6 @@ import { formatReference, formatSubject, type Reference } from '../../client/ref
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
 import { hasPods, isSameType } from '../../workloads/members.ts'
-import { AUTOSCALERS } from '../autoscalers.ts'
 import { detachClaims, findDependents, withRetainedClaims } from './cascade.ts'
 import { type Change, isDefinition, isWorkload, keyOf } from './change.ts'
 import { isRedefined, withSnapshots } from './definitions.ts'
@@ -127,6 +126,7 @@ export function createReverter(transaction: Writes, unhealthyObjects: readonly R
   const finish: Reverter['finish'] = async () => {
     for (let left = Number.POSITIVE_INFINITY; failures().length > 0 && failures().length < left; ) {
       left = failures().length
+      // biome-ignore lint/plugin: delays the retry of failed writes
       await sleep(systemClock, RETRY_DELAY_MS, session.signal)
       for (const { change, isFinal } of failures()) if (!isFinal) open.add(change)
       await revert(() => true)

@@ -62,15 +62,18 @@ async function startServer(
 ): Promise<Repair | undefined> {
   const starting = action === 'move' ? moveServer(server, context) : checkServer(server, context)
   const startError = await starting.then(() => undefined, errorMessage)
-  const deadlineMs = performance.now() + START_TIMEOUT_MS
+  let cause = ''
   const check = async (): Promise<{ readonly repair: Repair | undefined } | undefined> => {
     const repair = await diagnoseServer(server.host, fleet, startError)
     if (repair === undefined || repair.action === 'rejoin') return { repair }
     if (startError !== undefined) throw new Error(startError)
-    if (performance.now() > deadlineMs) throw new Error(`${repair.cause}: see "journalctl -u flotilla-server" on it`)
+    cause = repair.cause
     return undefined
   }
-  const wait = { what: 'the server', timeoutMs: Number.POSITIVE_INFINITY, everyMs: POLL_MS, signal: context.signal }
+  const onTimeout = (): never => {
+    throw new Error(`${cause}: see "journalctl -u flotilla-server" on it`)
+  }
+  const wait = { what: 'the server', timeoutMs: START_TIMEOUT_MS, onTimeout, everyMs: POLL_MS, signal: context.signal }
   return (await waitFor(check, wait)).repair
 }
 

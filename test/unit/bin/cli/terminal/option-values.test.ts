@@ -1,7 +1,7 @@
 import { Command } from 'commander'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { addApply } from '../../../../../bin/apply/commands.ts'
+import { addApply, addDelete } from '../../../../../bin/apply/commands.ts'
 import { addImageCommands } from '../../../../../bin/cli/images/commands.ts'
 import { addGet } from '../../../../../bin/cli/objects/commands.ts'
 import { processIo } from '../../../../../bin/cli/terminal/io.ts'
@@ -18,6 +18,7 @@ function parse(line: string): { args: unknown[]; options: Record<string, unknown
   addImageCommands(program)
   addApply(program, processIo)
   addGet(program, processIo)
+  addDelete(program, processIo)
   protectArguments(program)
   const parsed = { args: [], options: {} }
   for (const command of program.commands.flatMap((each) => [each, ...each.commands]))
