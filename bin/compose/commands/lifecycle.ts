@@ -208,12 +208,11 @@ async function startService(
 /** A changed template replaces the containers as an update does, so `start-first` and replicas avoid an outage. */
 async function restartService(context: Context, service: DeployedService): Promise<void> {
   const { project, report, waiter } = context
-  const { name, type, workload, containers } = service
+  const { name, workload, containers } = service
   const annotations = { [RESTARTED_AT]: new Date().toISOString() }
-  const replacement: WorkloadChange =
-    type === JOBS
-      ? recreateJob(workload, countReplicas(workload))
-      : { do: 'patch', patch: { spec: { template: { metadata: { annotations } } } } }
+  const replacement: WorkloadChange = isJob(workload)
+    ? recreateJob(workload, countReplicas(workload))
+    : { do: 'patch', patch: { spec: { template: { metadata: { annotations } } } } }
   const change = isStopped(workload) || containers.every(hasEnded) ? planStart(workload, project.pods) : replacement
   if (change === undefined) return report.note(describeScaledToZero(name))
   await applyChange(context, service, change)
