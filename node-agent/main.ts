@@ -2,12 +2,12 @@
 
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { AUTHORITIES_ANNOTATION } from '../crds/keys/access.ts'
 import type { Condition } from '../crds/kind/metadata.ts'
 import type { Machine } from '../crds/machine/machine.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import { createRecorder, type EventRecorder } from '../lib/controller/events.ts'
 import { group, type Runnable } from '../lib/controller/runnable.ts'
-import { AUTHORITIES_ANNOTATION } from '../lib/domain/access/ca-rotation.ts'
 import { monotonicUs } from '../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../lib/time/timeouts.ts'
 import { backupsRunnable } from './backups/index.ts'

@@ -10,6 +10,7 @@ import { importEveryDependency } from './checks/dependencies.ts'
 import { erasureRules } from './checks/erasures.ts'
 import { guideLength } from './checks/guide-length.ts'
 import { importRules } from './checks/imports.ts'
+import { keyRules } from './checks/keys.ts'
 import { namedFiles } from './checks/named-files.ts'
 import { pageShape } from './checks/page-shape.ts'
 import { proseWidth } from './checks/prose-width.ts'
@@ -39,6 +40,7 @@ const checks: readonly Check[] = [
   { name: 'generated reference', run: generated('bin/scripts/reference.ts') },
   { name: 'imports', run: async () => importRules(await sources) },
   { name: 'erasures', run: async () => erasureRules(await sources) },
+  { name: 'keys', run: async () => keyRules(await sources) },
   { name: 'text', run: async () => textRules(await sources) },
   { name: 'regular expressions', run: async () => linearRegexes(await sources) },
   { name: 'docs', run: async () => namedFiles(await sources) },

@@ -1,7 +1,8 @@
 /** Warns of a BackupPolicy or VolumeBackup that will take no backup because of the state of the repository. */
 import { isDeepStrictEqual } from 'node:util'
 import { BackupPolicy } from '../../crds/backup/backup-policy.ts'
-import { IMPORTED, VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { IMPORTED_SNAPSHOT } from '../../crds/keys/backups.ts'
 import { findBackupRefusal } from '../../lib/domain/restic/repository.ts'
 import { findRepositoryObject } from '../backups/repository-objects.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
@@ -12,7 +13,7 @@ export function backupWarnings(registry: Registry): AdmissionPlugin {
     handles: (kind) => kind.key === VolumeBackup.key,
     validate: ({ metadata }, { previous, warn }) => {
       // An imported record describes an existing snapshot, also in a read-only repository.
-      if (previous || metadata.annotations?.[IMPORTED]) return
+      if (previous || metadata.annotations?.[IMPORTED_SNAPSHOT]) return
       const refusal = findBackupRefusal(findRepositoryObject(registry))
       if (refusal !== undefined) warn(`this backup will fail: ${refusal}`)
     },

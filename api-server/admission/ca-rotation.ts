@@ -1,6 +1,7 @@
 /** Keeps a client from finishing a CA rotation too early, and names the credentials that a rotation does not revoke. */
 
 import { Machine, Secret } from '../../crds/index.ts'
+import { FORCE_FINISH_ANNOTATION } from '../../crds/keys/access.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { COMMAND_USER_AGENT } from '../../lib/client/client-config.ts'
 import { hasExpired, readTokenSecret } from '../../lib/domain/access/bootstrap-token.ts'
@@ -9,7 +10,6 @@ import {
   CA_ROTATION_SECRET,
   type CaRotation,
   describeLockout,
-  FORCE_FINISH_ANNOTATION,
   readCaRotation,
 } from '../../lib/domain/access/ca-rotation.ts'
 import { userOf } from '../../lib/domain/access/user-token.ts'

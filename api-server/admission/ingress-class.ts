@@ -1,13 +1,15 @@
 /** Admission of Ingresses: the default class, the record of host claims, and the built-in controller's checks. */
 
-import { activationCommand, INACTIVE, isInactive } from '../../crds/kind/inactive.ts'
+import { HOST_CLAIMS } from '../../crds/keys/ingress.ts'
+import { INACTIVE } from '../../crds/keys/server.ts'
+import { activationCommand, isInactive } from '../../crds/kind/inactive.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { CustomResourceDefinition } from '../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
 import { describeCertManagerFix, usesCertManager } from '../../lib/domain/ingress/acme.ts'
 import { isBlocking, readAnnotations } from '../../lib/domain/ingress/annotations.ts'
-import { CLAIMS, writeClaims } from '../../lib/domain/ingress/claims.ts'
+import { writeClaims } from '../../lib/domain/ingress/claims.ts'
 import * as builtIn from '../../lib/domain/ingress/class.ts'
 import { planIngresses } from '../../lib/domain/ingress/plan.ts'
 import { quote } from '../../lib/domain/ingress/problem.ts'
@@ -96,6 +98,6 @@ function recordClaims(object: ApiObject, previous: ApiObject | undefined, isServ
   // Validation rejects a malformed spec after this plugin has run.
   if (isServed && Ingress.schema.shape.spec.safeParse(object.spec).success) {
     const claims = writeClaims(object as builtIn.Ingress, previous, new Date())
-    metadata.annotations = { ...metadata.annotations, [CLAIMS]: claims }
-  } else delete metadata.annotations?.[CLAIMS]
+    metadata.annotations = { ...metadata.annotations, [HOST_CLAIMS]: claims }
+  } else delete metadata.annotations?.[HOST_CLAIMS]
 }

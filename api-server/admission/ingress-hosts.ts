@@ -3,6 +3,7 @@
  * Ingress is recreated. Only the conflicts that a write adds are refused, so stored Ingresses stay updatable.
  */
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
+import { INGRESS_CONTROLLER } from '../../crds/keys/ingress.ts'
 import { isInactive } from '../../crds/kind/inactive.ts'
 import { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
 import { claimedHostsOf, wildcardOf } from '../../lib/domain/ingress/claims.ts'
@@ -20,7 +21,7 @@ const MAX_NAMED = 10
 /** Stands in for a class that does not exist yet. No real class can have this name. */
 const FUTURE_CLASS = {
   metadata: { name: '(future)' },
-  spec: { controller: builtIn.CONTROLLER_NAME },
+  spec: { controller: INGRESS_CONTROLLER },
 } as builtIn.IngressClass
 
 /** Relies on `ingressAdmission`, which has synchronized the cache and recorded the claims. */

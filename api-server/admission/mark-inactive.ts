@@ -1,5 +1,6 @@
 /** The migration that keeps a newly enforced kind of policy from taking effect on upgrade. */
-import { INACTIVE, isInactive } from '../../crds/kind/inactive.ts'
+import { INACTIVE } from '../../crds/keys/server.ts'
+import { isInactive } from '../../crds/kind/inactive.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Migration } from '../migrations/migration.ts'
 

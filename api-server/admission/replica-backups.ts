@@ -1,8 +1,9 @@
 /** Directs a requested backup of a replicated StatefulSet to the member that a scheduled one would use. */
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { templateKey } from '../../crds/backup/replica-backups.ts'
-import { backupTemplateKey, backupTimeMs, IMPORTED, sourceFor } from '../../crds/backup/volume-backup.ts'
+import { backupTemplateKey, backupTimeMs, sourceFor } from '../../crds/backup/volume-backup.ts'
 import { DataCopy, PersistentVolumeClaim, Pod, StatefulSet, VolumeBackup } from '../../crds/index.ts'
+import { IMPORTED_SNAPSHOT } from '../../crds/keys/backups.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { findReplicaMembership } from '../../crds/kubernetes/replicated-claims.ts'
 import { listBackupCandidates } from '../../lib/domain/backups/choose-replica.ts'
@@ -14,7 +15,7 @@ export function replicaBackupAdmission(registry: Registry): AdmissionPlugin {
   return {
     handles: (kind, { operation }) => kind.key === VolumeBackup.key && operation === 'CREATE',
     mutate: (object, { namespace, author, warn }) => {
-      if (author?.user === CONTROLLERS_USER || object.metadata.annotations?.[IMPORTED]) return
+      if (author?.user === CONTROLLERS_USER || object.metadata.annotations?.[IMPORTED_SNAPSHOT]) return
       const source = recordAt(object.spec, 'source')
       if (source?.kind !== PersistentVolumeClaim.kind || typeof source.name !== 'string') return
       const claim = { namespace, name: source.name }

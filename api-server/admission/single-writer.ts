@@ -2,6 +2,8 @@
  * Refuses to add a second writer to the volume of a Compose service. All its replicas mount the same directory, and two
  * database servers would corrupt it. Other workloads keep the behavior of Kubernetes.
  */
+
+import { ALLOW_MULTIPLE_WRITERS } from '../../crds/keys/compose.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
@@ -9,7 +11,6 @@ import { Deployment, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { listWritableClaims } from '../../lib/domain/workloads/writable-claims.ts'
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 
-const ALLOW_MULTIPLE_WRITERS = 'flotilla.dev/allow-multiple-writers'
 const SCALED_KINDS: ReadonlySet<string> = new Set([Deployment.key, StatefulSet.key])
 
 export const SINGLE_WRITER_ADMISSION: AdmissionPlugin = {

@@ -1,5 +1,6 @@
 /** The policy kinds that earlier releases stored without acting on them, and the plugins' view of the active objects. */
-import { activationCommand, INACTIVE, isInactive } from '../../crds/kind/inactive.ts'
+import { INACTIVE } from '../../crds/keys/server.ts'
+import { activationCommand, isInactive } from '../../crds/kind/inactive.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { FORMERLY_STORED_ONLY } from '../../crds/kubernetes/formerly-stored-only.ts'
 import type { RunningMigration } from '../migrations/migration.ts'

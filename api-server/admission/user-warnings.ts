@@ -2,9 +2,10 @@
 
 import { AUTHENTICATED_GROUP, type TokenHolder } from '../../crds/access/identity.ts'
 import { Namespace, Secret, ServiceAccount, Unit } from '../../crds/index.ts'
+import { USER_TOKEN_TYPE } from '../../crds/keys/access.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { readTokenSecret, TOKEN_NAMESPACE, TOKEN_TYPE } from '../../lib/domain/access/bootstrap-token.ts'
-import { creatorOf, USER_TOKEN_TYPE, userBindingName, userOf } from '../../lib/domain/access/user-token.ts'
+import { creatorOf, userBindingName, userOf } from '../../lib/domain/access/user-token.ts'
 import { missingRules } from '../../lib/domain/rbac/policy.ts'
 import { ENFORCE_LABEL } from '../../lib/domain/workloads/pod-security.ts'
 import { abbreviateList } from '../../lib/util/text.ts'

@@ -1,15 +1,9 @@
 /** Records which user created a credential, and begins the revocation when the Secret of a user's token is deleted. */
 
 import { RoleBinding, Secret } from '../../crds/index.ts'
+import { USER_TOKEN_TYPE } from '../../crds/keys/access.ts'
 import { TOKEN_TYPE } from '../../lib/domain/access/bootstrap-token.ts'
-import {
-  creatorOf,
-  holderOf,
-  markRevoked,
-  setCreator,
-  USER_TOKEN_TYPE,
-  userOf,
-} from '../../lib/domain/access/user-token.ts'
+import { creatorOf, holderOf, markRevoked, setCreator, userOf } from '../../lib/domain/access/user-token.ts'
 import { ACCOUNT_TOKEN_TYPE } from '../auth/account-tokens.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import { type Binding, isUserSubject, listValidUserTokens } from '../users/lookup.ts'

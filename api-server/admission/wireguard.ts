@@ -3,16 +3,14 @@
  * another, and invalid VXLAN sources.
  */
 import { Machine, Subnet } from '../../crds/index.ts'
+import type { PendingSwitch } from '../../crds/keys/json/guards.ts'
+import { FORCE_WIREGUARD, PENDING_SWITCH_ANNOTATION, VXLAN_SOURCES_ANNOTATION } from '../../crds/keys/network.ts'
 import {
   activeBackend,
-  FORCE_ANNOTATION,
   formatBackend,
-  PENDING_SWITCH_ANNOTATION,
-  type PendingSwitch,
   readPendingSwitch,
   readVxlanSources,
   requestedBackend,
-  VXLAN_SOURCES_ANNOTATION,
 } from '../../lib/domain/network/backend.ts'
 import { holderOf } from '../../lib/domain/network/wireguard.ts'
 import {
@@ -31,7 +29,7 @@ import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
 
 const MAX_NAMED = 10
-const FORCE_HINT = `to switch anyway, run "flotilla network set wireguard --force" or annotate this Subnet with ${FORCE_ANNOTATION}=true`
+const FORCE_HINT = `to switch anyway, run "flotilla network set wireguard --force" or annotate this Subnet with ${FORCE_WIREGUARD}=true`
 
 export function wireguardAdmission(registry: Registry): AdmissionPlugin {
   return {
@@ -73,7 +71,7 @@ function requestsSwitch({ spec }: Subnet, previous: Subnet | undefined): boolean
 /** Returns undefined if the switch takes effect with this write. */
 function admitSwitch(root: Subnet, fleet: Fleet, request: AdmissionRequest): PendingSwitch | undefined {
   const previous = request.previous as Subnet | undefined
-  const isForced = root.metadata.annotations?.[FORCE_ANNOTATION] === 'true'
+  const isForced = root.metadata.annotations?.[FORCE_WIREGUARD] === 'true'
   if (previous?.spec.backend?.type !== 'wireguard') {
     const hosts = findHostsWithoutSupport(fleet)
     const problem = `WireGuard would cut off ${abbreviateList(hosts, MAX_NAMED)}, where an older agent or flanneld runs`

@@ -5,9 +5,10 @@
 
 import { type Identity, machineOf } from '../../crds/access/identity.ts'
 import { changesOnlyTestResult } from '../../crds/backup/restore-test.ts'
+import { DIRECTORY_MACHINE } from '../../crds/keys/volumes.ts'
 import type { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { changesOnlyReport, isCheckRequest, isMachineRecord } from '../../crds/machine/data-copy.ts'
-import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/machine/volume-directories.ts'
+import { changesOnlyDirectoryState } from '../../crds/machine/volume-directories.ts'
 import { changesOnlyProgress } from '../../crds/machine/volume-transfer.ts'
 import { userVolumeMachine } from '../../lib/domain/data-copies/volume-affinity.ts'
 import { type Condition, type PathRule, type ResourceRule, rolesOf, SUPERUSER } from './fixed-roles.ts'

@@ -6,6 +6,7 @@ import { hostname } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { Lease } from '../../crds/index.ts'
+import { BACKUP_STATUS_ANNOTATION } from '../../crds/keys/backups.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
@@ -18,13 +19,7 @@ import { BackupDirectory, ensureServerId, readServerId } from './directory.ts'
 import { ensureFleetKey, rewrapFleetKey, waitForKeyChange } from './fleet-key.ts'
 import { fleetKeyFile, readKeyFile } from './key-files.ts'
 import { type BackupFile, type Disk, dueInMs } from './plan.ts'
-import {
-  BACKUP_LEASE_NAMESPACE,
-  BACKUP_LEASE_PREFIX,
-  BACKUP_STATUS_ANNOTATION,
-  type BackupStatus,
-  readBackupStatus,
-} from './status.ts'
+import { BACKUP_LEASE_NAMESPACE, BACKUP_LEASE_PREFIX, type BackupStatus, readBackupStatus } from './status.ts'
 import { applyRetention, type BackupJob, findLastBackup, takeBackup } from './take.ts'
 
 export interface BackupSchedule {

@@ -3,7 +3,6 @@
  * without a rule needs an exemption. A stuck deletion is reported for every kind.
  */
 
-import { REBOOT_LOCK_ANNOTATION } from '../../controllers/update/reboot-lock.ts'
 import { DNSName } from '../../crds/dns/dns-name.ts'
 import {
   CronJob,
@@ -24,6 +23,7 @@ import {
   Upgrade,
   VolumeTransfer,
 } from '../../crds/index.ts'
+import { REBOOT_LOCK_ANNOTATION } from '../../crds/keys/machines.ts'
 import { durationOr } from '../../crds/kind/duration.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'

@@ -1,6 +1,7 @@
 /** The bounds on the images of a namespace, and the choice of old builds that make room for new ones. Pure. */
 import type { LoadedImage, LoadedImageSpec } from '../../crds/image/loaded-image.ts'
 import { isComposeBuild, splitReference } from '../../crds/image/reference.ts'
+import { MAX_IMAGE_SIZE, MAX_IMAGE_STORAGE } from '../../crds/keys/images.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { isRecovered } from '../../lib/domain/images/recovery.ts'
 import { findImageUsers, type ImageUser } from '../../lib/domain/images/usage.ts'
@@ -22,8 +23,8 @@ export interface RoomRequest {
 }
 
 export const LIMIT_SETTINGS = {
-  imageBytes: { annotation: 'flotilla.dev/max-image-size', initial: '4Gi', scope: 'one image' },
-  totalBytes: { annotation: 'flotilla.dev/max-image-storage', initial: '16Gi', scope: 'all images' },
+  imageBytes: { annotation: MAX_IMAGE_SIZE, initial: '4Gi', scope: 'one image' },
+  totalBytes: { annotation: MAX_IMAGE_STORAGE, initial: '16Gi', scope: 'all images' },
 } as const
 type Limit = keyof typeof LIMIT_SETTINGS
 

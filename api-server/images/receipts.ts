@@ -1,6 +1,7 @@
 /** Signs LoadedImages, so that a machine can return one to a restored server, but cannot invent or change one. */
 import { createHmac, type KeyObject, timingSafeEqual } from 'node:crypto'
-import { type ImageRecord, loadRevision, RECEIPT, toImageRecord } from '../../lib/domain/images/recovery.ts'
+import { RECEIPT } from '../../crds/keys/images.ts'
+import { type ImageRecord, loadRevision, toImageRecord } from '../../lib/domain/images/recovery.ts'
 import { derivedBytes } from '../../lib/pki/derived-key.ts'
 
 const PURPOSE = 'flotilla image receipts'

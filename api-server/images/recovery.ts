@@ -2,10 +2,11 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
+import { RESTORES } from '../../crds/keys/backups.ts'
+import { RECOVERED } from '../../crds/keys/images.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import {
   findRestoreOfRevision,
-  RESTORES,
   RESTORES_NAMESPACE,
   type Restore,
   readRestores,
@@ -14,7 +15,6 @@ import {
   IMAGE_RECOVERY,
   type ImageRecord,
   loadRevision,
-  RECOVERED,
   toImageRecord,
   toNameHash,
 } from '../../lib/domain/images/recovery.ts'

@@ -1,8 +1,9 @@
 /** Stores what a receiver has been sent. It is a Secret, because machines may read receivers and messages quote logs. */
 import { gunzipSync, gzipSync } from 'node:zlib'
 import { Secret } from '../../crds/index.ts'
+import { RECEIVER_SECRET_TYPE } from '../../crds/keys/server.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
-import { NotificationReceiver, RECEIVER_SECRET_TYPE } from '../../crds/notification/receiver.ts'
+import { NotificationReceiver } from '../../crds/notification/receiver.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Message } from './message.ts'

@@ -6,10 +6,10 @@
 import { createCipheriv, createDecipheriv, randomBytes, X509Certificate } from 'node:crypto'
 import type { Logger } from 'pino'
 import { Machine, Secret } from '../../crds/index.ts'
+import { AUTHORITIES_ANNOTATION } from '../../crds/keys/access.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import {
-  AUTHORITIES_ANNOTATION,
   buildCaRotationSecret,
   CA_ROTATION_NAMESPACE,
   CA_ROTATION_SECRET,

@@ -15,15 +15,14 @@ import {
   serverUser,
 } from '../../crds/access/identity.ts'
 import { CertificateSigningRequest, Machine, Secret } from '../../crds/index.ts'
+import { MACHINE_SIGNER, SERVER_SIGNER } from '../../crds/keys/access.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import {
   MACHINE_BOOTSTRAPPERS_GROUP,
-  MACHINE_SIGNER,
   readTokenSecret,
   recordTokenUse,
   SERVER_BOOTSTRAPPERS_GROUP,
-  SERVER_SIGNER,
   type StoredToken,
   TOKEN_NAMESPACE,
   tokenSecretName,

@@ -4,10 +4,10 @@ import type { TLSSocket } from 'node:tls'
 import type { Logger } from 'pino'
 import { CONTROLLERS_USER, claimsToBeMachine, MASTERS_GROUP } from '../../crds/access/identity.ts'
 import { Lease } from '../../crds/index.ts'
+import { CREDENTIAL_ANNOTATION } from '../../crds/keys/access.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import type { CredentialStatus } from '../../lib/client/client-config.ts'
 import {
-  CREDENTIAL_ANNOTATION,
   CREDENTIAL_NAMESPACE,
   CREDENTIAL_PREFIX,
   type CredentialRecord,

@@ -11,10 +11,12 @@ import { createHash } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Lease, Service } from '../../crds/index.ts'
+import { SERVER_AUTHORITY } from '../../crds/keys/access.ts'
+import { ServerStatusJson } from '../../crds/keys/json/server.ts'
+import { SERVER_STATUS_ANNOTATION } from '../../crds/keys/server.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { UNTRACKED } from '../../crds/kubernetes/lease.ts'
 import type { FleetServer } from '../../lib/client/client-config.ts'
-import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../lib/domain/server-api/server-status.ts'
 import { type Address, addressText, parseAddress } from '../address.ts'
 import { objectOf, storeKey } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
@@ -77,7 +79,7 @@ export function listPublishedServers(registry: Registry): FleetServer[] {
     const { metadata, spec } = objectOf(entry) as unknown as Partial<StoredLease>
     const address = parseAddress(spec?.holderIdentity ?? '')
     if (address === undefined || !isPublished(registry, address)) return []
-    const status = parseServerStatus(metadata?.annotations?.[SERVER_STATUS_ANNOTATION])
+    const status = ServerStatusJson.read({ metadata })
     return { name: status?.name ?? address.host, url: `https://${addressText(address)}` }
   })
   return servers.toSorted((one, other) => one.url.localeCompare(other.url))
@@ -88,7 +90,7 @@ export function findTimelineRecorder(registry: Registry): string | undefined {
   for (const entry of registry.feed.cache(LEASE).entries.from('', SERVER_LEASE_KEYS)) {
     const { metadata, spec } = objectOf(entry) as unknown as Partial<StoredLease>
     const address = parseAddress(spec?.holderIdentity ?? '')
-    const status = parseServerStatus(metadata?.annotations?.[SERVER_STATUS_ANNOTATION])
+    const status = ServerStatusJson.read({ metadata })
     if (address && status?.hasTimeline && isPublished(registry, address)) return addressText(address)
   }
   return undefined
@@ -99,7 +101,7 @@ export function announcedStatuses(registry: Registry) {
   const entries = [...registry.feed.cache(LEASE).entries.from('', SERVER_LEASE_KEYS)]
   const servers = entries.map((entry) => {
     const { metadata, spec } = objectOf(entry) as unknown as Partial<StoredLease>
-    const status = parseServerStatus(metadata?.annotations?.[SERVER_STATUS_ANNOTATION])
+    const status = ServerStatusJson.read({ metadata })
     const clockOffsetMs = observedRenewals.get(registry)?.get(entry.name)?.clockOffsetMs
     return { address: spec?.holderIdentity ?? '', status: status && { ...status, clockOffsetMs } }
   })
@@ -164,7 +166,7 @@ async function renew(
   const renewTime = `${new Date().toISOString().slice(0, -1)}000Z`
   const spec = { holderIdentity: addressText(address), leaseDurationSeconds: LEASE_DURATION_MS / 1000, renewTime }
   const annotations = {
-    [AUTHORITY]: authorityMark(authority(), renewTime),
+    [SERVER_AUTHORITY]: authorityMark(authority(), renewTime),
     ...(status && { [SERVER_STATUS_ANNOTATION]: status() }),
   }
   if (registry.find(leaseAt(name)) === undefined) {
@@ -182,8 +184,6 @@ async function renew(
   }
 }
 
-const AUTHORITY = 'flotilla.dev/authority'
-
 /** Valid for one renewal only, because an older server renews the Lease without updating the annotation. */
 const authorityMark = (authority: string, renewTime: string) => `${renewTime} ${authority}`
 
@@ -192,7 +192,7 @@ export async function findServersWithoutCa(authority: string, store: Pick<Store,
   const { items } = await store.list(prefixRange(storeKey(LEASE, LEASES_NAMESPACE, LEASE_PREFIX)))
   return items.flatMap(({ value }) => {
     const { metadata, spec } = JSON.parse(Buffer.from(value).toString()) as StoredLease
-    const isMarked = metadata.annotations?.[AUTHORITY] === authorityMark(authority, spec.renewTime)
+    const isMarked = metadata.annotations?.[SERVER_AUTHORITY] === authorityMark(authority, spec.renewTime)
     return isMarked ? [] : [spec.holderIdentity]
   })
 }

@@ -1,17 +1,12 @@
 /** Marks the volume of a claim that is deleted while a pod uses it, or that has only scratch data. */
 
 import { Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/index.ts'
+import { DELETED_IN_USE, SCRATCH } from '../../crds/keys/volumes.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { StatefulSet } from '../../crds/kubernetes/index.ts'
 import { isErasedWithClaim } from '../../crds/machine/volume-directories.ts'
-import {
-  DELETED_IN_USE,
-  isDeletedInUse,
-  isScratchVolume,
-  needsDeletionMark,
-  SCRATCH,
-} from '../../lib/domain/data-copies/deleted-claims.ts'
+import { isDeletedInUse, isScratchVolume, needsDeletionMark } from '../../lib/domain/data-copies/deleted-claims.ts'
 import { volumeClaimName } from '../../lib/domain/workloads/pod-sources.ts'
 import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import type { ObjectLocation } from './entry.ts'

@@ -2,8 +2,9 @@
 
 import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import { Unit } from '../../crds/index.ts'
+import { ROLLBACK_IMAGES } from '../../crds/keys/compose.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
-import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../crds/kubernetes/compose-labels.ts'
+import { HISTORY_SECRET } from '../../crds/kubernetes/compose-labels.ts'
 import { APPS, ConfigMap, CronJob, Job, Pod, Secret } from '../../crds/kubernetes/index.ts'
 import { type ImageUser, resolveConfigMaps, toImageUser } from '../../lib/domain/images/usage.ts'
 import { type Entry, kindPrefix, objectOf } from './entry.ts'

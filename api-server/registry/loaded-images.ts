@@ -1,13 +1,11 @@
 /** Reads and writes LoadedImages on behalf of a namespace, whose users have no access to that kind. */
 import { LoadedImage, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
+import { ORIGINAL_ID } from '../../crds/keys/images.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { recordName } from '../../lib/domain/images/record-name.ts'
 import { ignoreStatus } from './errors.ts'
 import type { ObjectLocation, Registry } from './registry.ts'
 import { createRelatedLookup } from './related-objects.ts'
-
-/** `ORIGINAL=STORED`. The stored ID invalidates the annotation if a writer replaces only the spec. */
-const ORIGINAL_ID = 'flotilla.dev/original-id'
 
 function locate(name: string): ObjectLocation {
   return { kind: LoadedImage as Kind, namespace: undefined, name }

@@ -2,10 +2,11 @@
  * Sets the server-managed fields of an incoming object (identity, timestamps, generation) and preserves the fields that
  * a write may not change. Times and UIDs are arguments.
  */
+
+import { RUN_AS_USER } from '../../crds/keys/workloads.ts'
 import { schemaOf } from '../../crds/kind/json-schema.ts'
 import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
 import { ObjectMeta } from '../../crds/kind/metadata.ts'
-import { RUN_AS_USER } from '../../crds/kubernetes/docker-annotations.ts'
 import { findUndecodable } from '../../crds/kubernetes/rules/decodable.ts'
 import { dropNulls } from '../../crds/kubernetes/shared/built-in.ts'
 import { keepStoredZeros, toDecodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'

@@ -1,14 +1,15 @@
 /** Reviews planned rollouts with the real admission plugins, quotas and scheduler rules. It writes nothing. */
 
 import { randomUUID } from 'node:crypto'
-import { BINDING_MODE, WAIT_FOR_FIRST_CONSUMER } from '../../controllers/persistent-volumes/matching.ts'
+import { WAIT_FOR_FIRST_CONSUMER } from '../../controllers/persistent-volumes/matching.ts'
 import type { Storage } from '../../controllers/scheduler/volume-claims.ts'
 import { limitsOf } from '../../controllers/workloads/deployment/sizes.ts'
 import { AUTHENTICATED_GROUP, CONTROLLERS_USER } from '../../crds/access/identity.ts'
+import { BINDING_MODE, DIRECTORY_PROVISIONER } from '../../crds/keys/volumes.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { type Deployment, PersistentVolumeClaim, Pod, ReplicaSet } from '../../crds/kubernetes/index.ts'
-import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../crds/machine/volume-directories.ts'
+import { PROVISIONER_ANNOTATION } from '../../crds/machine/volume-directories.ts'
 import { COMMAND_USER_AGENT } from '../../lib/client/client-config.ts'
 import type { RolloutReview, RolloutVerdict } from '../../lib/domain/server-api/rollout-review.ts'
 import { findUnmountedData } from '../../lib/domain/workloads/container-files.ts'

@@ -1,5 +1,6 @@
 /** Builds the message and annotations of a user action Event. */
 
+import { DIFF_ANNOTATION, USER_ANNOTATION } from '../../crds/keys/server.ts'
 import type { ApiObject, Author, Change, Kind } from '../../crds/kind/kind.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
@@ -12,9 +13,6 @@ import {
 } from '../../lib/domain/history/field-differences.ts'
 import { diffLines } from '../../lib/encoding/line-diff.ts'
 import type { UserAction } from './user-actions.ts'
-
-export const USER_ANNOTATION = 'flotilla.dev/user'
-export const DIFF_ANNOTATION = 'flotilla.dev/diff'
 
 /** Larger values are not diffed, because rendering YAML is slow. */
 const MAX_STRUCTURE_LENGTH = 64 * 1024

@@ -4,6 +4,7 @@
  */
 
 import type { Identity } from '../../crds/access/identity.ts'
+import { DIFF_ANNOTATION, USER_ANNOTATION } from '../../crds/keys/server.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { Event } from '../../crds/kubernetes/event.ts'
@@ -11,7 +12,6 @@ import type { ResourceAttributes } from '../auth/authorize.ts'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'
 import { objectOf, type RenderedObject } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
-import { DIFF_ANNOTATION, USER_ANNOTATION } from './event-messages.ts'
 
 export type Redact = (entry: RenderedObject) => RenderedObject
 

@@ -1,8 +1,9 @@
 /** Classifies a user's write by comparing the object before and after it. */
 
 import { Machine, Unit } from '../../crds/index.ts'
+import { EVICT_FROM_ANNOTATION } from '../../crds/keys/machines.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind/kind.ts'
-import { EVICT_FROM_ANNOTATION, isDraining } from '../../crds/machine/drain.ts'
+import { isDraining } from '../../crds/machine/drain.ts'
 import type { FieldDifference } from '../../lib/domain/history/field-differences.ts'
 import { activeRequest } from '../../lib/domain/machines/drain-request.ts'
 import { replicaFields } from '../registry/scale.ts'

@@ -4,10 +4,11 @@
  */
 import type { Logger } from 'pino'
 import { ClusterRoleBinding, RoleBinding, Secret } from '../../crds/index.ts'
+import { REVOCATION_FINALIZER } from '../../crds/keys/access.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { TOKEN_NAMESPACE } from '../../lib/domain/access/bootstrap-token.ts'
-import { creatorOf, holderOf, REVOCATION_FINALIZER } from '../../lib/domain/access/user-token.ts'
+import { creatorOf, holderOf } from '../../lib/domain/access/user-token.ts'
 import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import { recordUserRemoval } from '../registry/history/removed-users.ts'

@@ -1,9 +1,9 @@
 /** `flotilla delete -f compose.yaml`: deletes the services that the files name, and their volumes only on request. */
 
+import { PROJECT_LABEL } from '../../crds/keys/compose.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import { CLAIMS, NAMESPACES, PODS } from '../../lib/client/resources.ts'
-import { PROJECT_LABEL } from '../../lib/domain/compose/names.ts'
 import { isOnLostMachine } from '../../lib/domain/workloads/pod-state.ts'
 import { listObjects } from '../cli/client/objects.ts'
 import { hasPermission, permissionFor, requirePermissions } from '../cli/client/permissions.ts'

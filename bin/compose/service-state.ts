@@ -1,4 +1,6 @@
 /** The state of a service's containers, and the changes that stop, start and scale its workload of any kind. Pure. */
+
+import { COMPOSE_STOPPED_REPLICAS } from '../../crds/keys/compose.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import type { Job, Pod } from '../../crds/kubernetes/index.ts'
@@ -38,8 +40,6 @@ export type WorkloadChange =
   /** Delete the Job, wait until its pods are gone, and create `object`. */
   | { readonly do: 'recreate'; readonly object: ApiObject }
 
-/** On a stopped Deployment or StatefulSet: the number of replicas that a start restores. */
-const STOPPED_REPLICAS = 'flotilla.dev/compose-stopped-replicas'
 /** The server adds these to a Job's template. */
 const GENERATED_JOB_LABEL = /^(batch\.kubernetes\.io\/)?(controller-uid|job-name)$/
 
@@ -130,13 +130,13 @@ export function planStop(workload: ApiObject, pods: readonly Pod[]): WorkloadCha
 /** The manifest of a workload as a stop would leave it. */
 export function withStop(workload: ApiObject): ApiObject {
   if (workload.kind === 'Job') return { ...workload, spec: { ...specOf(workload), suspend: true } }
-  const annotations = { ...workload.metadata.annotations, [STOPPED_REPLICAS]: String(countReplicas(workload)) }
+  const annotations = { ...workload.metadata.annotations, [COMPOSE_STOPPED_REPLICAS]: String(countReplicas(workload)) }
   return { ...workload, metadata: { ...workload.metadata, annotations }, spec: { ...specOf(workload), replicas: 0 } }
 }
 
 export function withoutStop(workload: ApiObject): ApiObject {
   if (!isStopped(workload)) return workload
-  const { [STOPPED_REPLICAS]: replicas, ...annotations } = workload.metadata.annotations ?? {}
+  const { [COMPOSE_STOPPED_REPLICAS]: replicas, ...annotations } = workload.metadata.annotations ?? {}
   const { suspend: _suspend, ...rest } = specOf(workload)
   const spec = replicas === undefined ? rest : { ...rest, replicas: Number(replicas) }
   return { ...workload, metadata: { ...workload.metadata, annotations }, spec }
@@ -157,7 +157,7 @@ export function planStart(workload: ApiObject, pods: readonly Pod[]): WorkloadCh
   if (exits.length === 0 && !isStopped(workload)) return undefined
   if (isJob(workload) && !isRunningJob(workload, pods)) return recreateJob(workload, countReplicas(workload))
   if (!isStopped(workload)) return { do: 'patch', patch: startExitedPatch(exits) }
-  const replicas = Number(workload.metadata.annotations?.[STOPPED_REPLICAS] ?? 1)
+  const replicas = Number(workload.metadata.annotations?.[COMPOSE_STOPPED_REPLICAS] ?? 1)
   return replicas > 0 ? setReplicas(replicas, null) : undefined
 }
 
@@ -178,7 +178,7 @@ export function planScale(
 }
 
 function setReplicas(replicas: number, stoppedReplicas: string | null, annotations: object = {}): WorkloadChange {
-  const metadata = { annotations: { ...annotations, [STOPPED_REPLICAS]: stoppedReplicas } }
+  const metadata = { annotations: { ...annotations, [COMPOSE_STOPPED_REPLICAS]: stoppedReplicas } }
   return { do: 'patch', patch: { metadata, spec: { replicas } } }
 }
 

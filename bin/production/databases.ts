@@ -1,5 +1,5 @@
 /** Recognizes common databases, to suggest how each is replicated. Pure. */
-import { CLAIMS_ANNOTATION } from '../../crds/kubernetes/replicated-claims.ts'
+import { CLAIMS_ANNOTATION } from '../../crds/keys/backups.ts'
 import type { Application } from './applications.ts'
 
 interface Database {

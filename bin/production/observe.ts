@@ -1,7 +1,7 @@
 /** Reads the facts. Changes nothing, and a fact that cannot be read does not affect the others. */
 import { lookup } from 'node:dns/promises'
 import type { Secret } from '../../crds/index.ts'
-import { RECEIVER_SECRET_TYPE } from '../../crds/notification/receiver.ts'
+import { RECEIVER_SECRET_TYPE } from '../../crds/keys/server.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import {

@@ -1,5 +1,6 @@
 /** The fleet's ACME account: a Secret with its key and any delay that the CA imposed on the whole account. */
 import { createHash } from 'node:crypto'
+import { ACME_ACCOUNT_TYPE, ACME_DELAYED_DIRECTORY, ACME_DELAYED_UNTIL } from '../../crds/keys/ingress.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
@@ -9,8 +10,6 @@ import { RetryAfterError } from './retry-after.ts'
 
 export const ACCOUNT = { namespace: 'kube-system', name: 'flotilla-acme-account' } as const
 const KEY = 'account.key'
-const DELAYED_DIRECTORY = 'flotilla.dev/acme-delayed-directory'
-const DELAYED_UNTIL = 'flotilla.dev/acme-delayed-until'
 
 export interface Account {
   readonly key: string
@@ -36,8 +35,8 @@ export async function readCredential(client: ApiClient, entry: string, signal: A
 /** Creates the key on first use. Rejects with `RetryAfterError` while the CA at `directory` has asked for a delay. */
 export async function loadAccount(client: ApiClient, directory: string, signal: AbortSignal): Promise<Account> {
   const { metadata, data } = (await findSecret(client, ACCOUNT, signal)) ?? (await createAccount(client, signal))
-  const untilMs = Date.parse(metadata.annotations?.[DELAYED_UNTIL] ?? '')
-  if (metadata.annotations?.[DELAYED_DIRECTORY] === directory && untilMs > Date.now())
+  const untilMs = Date.parse(metadata.annotations?.[ACME_DELAYED_UNTIL] ?? '')
+  if (metadata.annotations?.[ACME_DELAYED_DIRECTORY] === directory && untilMs > Date.now())
     throw new RetryAfterError('the CA asked for a delay of all requests', untilMs, false)
   const key = Buffer.from(data?.[KEY] ?? '', 'base64').toString()
   return { key, thumbprint: thumbprintOf(key) }
@@ -49,7 +48,7 @@ export async function delayAccount(
   untilMs: number,
   signal: AbortSignal,
 ): Promise<void> {
-  const annotations = { [DELAYED_DIRECTORY]: directory, [DELAYED_UNTIL]: new Date(untilMs).toISOString() }
+  const annotations = { [ACME_DELAYED_DIRECTORY]: directory, [ACME_DELAYED_UNTIL]: new Date(untilMs).toISOString() }
   const body = { metadata: { annotations } }
   await client.patch(Secret, ACCOUNT.name, { namespace: ACCOUNT.namespace, type: 'merge', body, signal })
 }
@@ -57,7 +56,7 @@ export async function delayAccount(
 async function createAccount(client: ApiClient, signal: AbortSignal): Promise<Secret> {
   const stringData = { [KEY]: await generatePrivateKey() }
   try {
-    return await client.create(Secret, { metadata: ACCOUNT, type: 'flotilla.dev/acme-account', stringData }, { signal })
+    return await client.create(Secret, { metadata: ACCOUNT, type: ACME_ACCOUNT_TYPE, stringData }, { signal })
   } catch (error) {
     if (!isApiError(error, 409)) throw error
     return await client.get(Secret, ACCOUNT.name, { namespace: ACCOUNT.namespace, signal })

@@ -1,13 +1,14 @@
 /** The ACME controller orders and renews the certificates of Ingresses. It is idle until ACME is configured. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import { ACME_ATTEMPTS, ACME_ORDER_FOR, ACME_ORDER_TYPE } from '../../crds/keys/ingress.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile, type Result } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { ATTEMPTS, FIRST_BACKOFF_MS } from '../../lib/domain/acme/attempts.ts'
+import { FIRST_BACKOFF_MS } from '../../lib/domain/acme/attempts.ts'
 import { planRequests, type Request } from '../../lib/domain/acme/requests.ts'
 import { readAcmeSettings, type Settings } from '../../lib/domain/acme/settings.ts'
 import { readZones } from '../../lib/domain/acme/zones.ts'
@@ -15,7 +16,7 @@ import { CLASS_NAME, type Ingress, type IngressClass } from '../../lib/domain/in
 import { errorMessage } from '../../lib/util/errors.ts'
 import { ACCOUNT } from './account.ts'
 import { createIssuer } from './issuer.ts'
-import { loadPending, PENDING_FOR, PENDING_TYPE, type Pending } from './pending.ts'
+import { loadPending, type Pending } from './pending.ts'
 import { ORDER_TIMEOUT_MS, reconcileCertificate } from './reconcile.ts'
 import type { RenewalCheck } from './renewal.ts'
 import { TLS_TYPE } from './secrets.ts'
@@ -81,7 +82,7 @@ export function createAcme(options: AcmeOptions): Runnable {
     desired = new Map()
     if (settings !== undefined)
       for (const [key, request] of planRequests(ingresses.list(), ingressClasses.list())) {
-        const attempts = ingressesOf(request).map((ingress) => ingress?.metadata.annotations?.[ATTEMPTS])
+        const attempts = ingressesOf(request).map((ingress) => ingress?.metadata.annotations?.[ACME_ATTEMPTS])
         desired.set(key, { request, settings, attempts })
       }
     for (const key of new Set([...before.keys(), ...desired.keys()]))
@@ -97,11 +98,11 @@ export function createAcme(options: AcmeOptions): Runnable {
     client,
     kind: Secret,
     namespace: ACCOUNT.namespace,
-    fieldSelector: `type=${PENDING_TYPE}`,
+    fieldSelector: `type=${ACME_ORDER_TYPE}`,
     log,
   })
   orders.subscribe((name) => {
-    const key = orders.get(name)?.metadata.annotations?.[PENDING_FOR]
+    const key = orders.get(name)?.metadata.annotations?.[ACME_ORDER_FOR]
     if (key !== undefined && !desired.has(key)) controller.enqueue(key)
   })
   const trigger = createTrigger('acme trigger', [ingresses, ingressClasses], replan)

@@ -1,6 +1,7 @@
 /** Obtains a certificate: loads the account, prepares the responses to its challenges, and places the order. */
 
 import { setMaxListeners } from 'node:events'
+import { ACME_THUMBPRINT } from '../../crds/keys/ingress.ts'
 import { IngressClass } from '../../crds/kubernetes/network.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
@@ -8,7 +9,7 @@ import { EAB_KEY } from '../../lib/domain/acme/credentials.ts'
 import type { Request } from '../../lib/domain/acme/requests.ts'
 import { checkSettings, type Settings } from '../../lib/domain/acme/settings.ts'
 import { checkNamespace, findZone } from '../../lib/domain/acme/zones.ts'
-import { ACME_THUMBPRINT, CHALLENGE_PATH } from '../../lib/domain/ingress/acme.ts'
+import { CHALLENGE_PATH } from '../../lib/domain/ingress/acme.ts'
 import { CLASS_NAME } from '../../lib/domain/ingress/class.ts'
 import { bracketed } from '../../lib/http/host.ts'
 import { httpRequest } from '../../lib/http/request.ts'

@@ -3,13 +3,10 @@
  * stored in kube-system, because the Ingress's users must not choose the URLs and records that the controller acts on.
  */
 import { createHash } from 'node:crypto'
+import { ACME_ORDER_FOR, ACME_ORDER_TYPE } from '../../crds/keys/ingress.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { ACCOUNT, findSecret } from './account.ts'
-
-export const PENDING_TYPE = 'flotilla.dev/acme-order'
-/** Annotation: the `namespace/name` of the certificate's Secret. */
-export const PENDING_FOR = 'flotilla.dev/acme-certificate'
 
 export interface PendingOrder {
   /** The directory, account and hosts. The order is abandoned if they change. */
@@ -46,10 +43,10 @@ export async function loadPending(client: ApiClient, key: string, signal: AbortS
     const { order, records } = { ...pending, ...change }
     const isNeeded = order !== undefined || records.length > 0
     const data = { state: Buffer.from(JSON.stringify({ order, records })).toString('base64') }
-    const metadata = { namespace, name, annotations: { [PENDING_FOR]: key } }
+    const metadata = { namespace, name, annotations: { [ACME_ORDER_FOR]: key } }
     if (exists && isNeeded) await client.patch(Secret, name, { namespace, type: 'merge', body: { data }, signal })
     else if (exists) await client.delete(Secret, name, { namespace, signal })
-    else if (isNeeded) await client.create(Secret, { metadata, type: PENDING_TYPE, data }, { signal })
+    else if (isNeeded) await client.create(Secret, { metadata, type: ACME_ORDER_TYPE, data }, { signal })
     exists = isNeeded
     Object.assign(pending, change)
   }

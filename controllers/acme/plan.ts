@@ -1,8 +1,9 @@
 /** Decides whether and when to order a certificate. Pure. */
 import { X509Certificate } from 'node:crypto'
+import { ACME_DIRECTORY } from '../../crds/keys/ingress.ts'
 import { renewalTimeMs } from '../../lib/domain/acme/renewal.ts'
 import type { Settings } from '../../lib/domain/acme/settings.ts'
-import { ACME_DIRECTORY, isIssuedByFlotilla, type TlsSecret } from '../../lib/domain/ingress/acme.ts'
+import { isIssuedByFlotilla, type TlsSecret } from '../../lib/domain/ingress/acme.ts'
 
 export type Decision =
   | { readonly do: 'leave' }

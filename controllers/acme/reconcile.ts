@@ -2,6 +2,7 @@
 import { X509Certificate } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import { ACME_ATTEMPTS } from '../../crds/keys/ingress.ts'
 import type { ObjectOf } from '../../crds/kind/kind.ts'
 import type { Secret } from '../../crds/kubernetes/index.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
@@ -10,14 +11,7 @@ import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import type { EventDetails, EventRecorder } from '../../lib/controller/events.ts'
-import {
-  ATTEMPTS,
-  type Attempt,
-  lastAttempt,
-  nextAttempt,
-  nextOrderMs,
-  readAttempts,
-} from '../../lib/domain/acme/attempts.ts'
+import { type Attempt, lastAttempt, nextAttempt, nextOrderMs, readAttempts } from '../../lib/domain/acme/attempts.ts'
 import type { Request } from '../../lib/domain/acme/requests.ts'
 import type { Settings } from '../../lib/domain/acme/settings.ts'
 import { findZone } from '../../lib/domain/acme/zones.ts'
@@ -123,7 +117,7 @@ async function recordAttempt({ client, request, signal }: Context, attempt: Atte
     const after = new Map([...before].filter(([secretName]) => others.has(secretName)))
     if (attempt !== undefined) after.set(request.name, attempt)
     if (isDeepStrictEqual(before, after)) return
-    const annotations = { [ATTEMPTS]: after.size === 0 ? null : JSON.stringify(Object.fromEntries(after)) }
+    const annotations = { [ACME_ATTEMPTS]: after.size === 0 ? null : JSON.stringify(Object.fromEntries(after)) }
     const body = { metadata: { resourceVersion: metadata.resourceVersion, annotations } }
     await client.patch(Ingress, name, { namespace, type: 'merge', body, signal })
   }

@@ -1,11 +1,12 @@
 /** Polls the CA's renewal windows, and records the chosen time on each certificate's Secret. */
 import { X509Certificate } from 'node:crypto'
 import type { Logger } from 'pino'
+import { ACME_DIRECTORY, RENEW_AT } from '../../crds/keys/ingress.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { chooseRenewalMs } from '../../lib/domain/acme/renewal.ts'
 import type { Settings } from '../../lib/domain/acme/settings.ts'
-import { ACME_DIRECTORY, isIssuedByFlotilla, RENEW_AT } from '../../lib/domain/ingress/acme.ts'
+import { isIssuedByFlotilla } from '../../lib/domain/ingress/acme.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { loadAccount } from './account.ts'
 import { RetryAfterError } from './retry-after.ts'

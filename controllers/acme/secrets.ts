@@ -1,10 +1,12 @@
 /** Writes issued certificates to their Secrets. */
+
+import { ACME_DIRECTORY, ISSUED_HASH, RENEW_AT } from '../../crds/keys/ingress.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Request } from '../../lib/domain/acme/requests.ts'
-import { ACME_DIRECTORY, certificateHash, ISSUED_HASH, RENEW_AT } from '../../lib/domain/ingress/acme.ts'
+import { certificateHash } from '../../lib/domain/ingress/acme.ts'
 import type { KeyPair } from '../../lib/pki/certificates.ts'
 
 export const TLS_TYPE = 'kubernetes.io/tls'

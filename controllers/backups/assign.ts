@@ -1,5 +1,6 @@
 /** Assigns each set of VolumeBackups to its machine, and fails those that the machine does not take. */
-import { REPLICA_SERIES, templateKey } from '../../crds/backup/replica-backups.ts'
+
+import { templateKey } from '../../crds/backup/replica-backups.ts'
 import {
   type BackupStatus,
   backupsOf,
@@ -10,6 +11,7 @@ import {
   sourceOf,
   VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
+import { REPLICA_SERIES } from '../../crds/keys/backups.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { planBaseline } from '../../lib/domain/backups/baseline.ts'

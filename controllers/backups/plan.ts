@@ -1,7 +1,6 @@
 /** The decisions about backups: where and when one is taken. Pure. */
 import { createHash } from 'node:crypto'
 import { type BackupPolicy, pauseLimitSeconds } from '../../crds/backup/backup-policy.ts'
-import { REPLICA_ORDINALS, REPLICA_SERIES } from '../../crds/backup/replica-backups.ts'
 import {
   type BackupStatus,
   backupNamePrefix,
@@ -10,17 +9,12 @@ import {
   sourceFor,
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
+import { REPLICA_ORDINALS, REPLICA_SERIES } from '../../crds/keys/backups.ts'
+import { BINDING_MODE, DATA_REPLACED_AT, REPLACED_VOLUME, USED_BYTES } from '../../crds/keys/volumes.ts'
 import type { Metadata } from '../../crds/kind/kind.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import {
-  DATA_REPLACED_AT,
-  directoryMachine,
-  directoryState,
-  heldBy,
-  REPLACED_VOLUME,
-  USED_BYTES,
-} from '../../crds/machine/volume-directories.ts'
+import { directoryMachine, directoryState, heldBy } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isOfReplacedData } from '../../lib/domain/backups/copy-backups.ts'
 import { backoffEndMs } from '../../lib/domain/backups/pause-backoff.ts'
@@ -28,7 +22,6 @@ import { nextRunMs } from '../../lib/domain/backups/schedule.ts'
 import { stateDirectories } from '../../lib/domain/backups/state-directories.ts'
 import { type Copy, generationOf, isLost } from '../../lib/domain/data-copies/copies.ts'
 import { isReachableFrom } from '../../lib/domain/data-copies/volume-affinity.ts'
-import { BINDING_MODE } from '../persistent-volumes/matching.ts'
 
 /** The machine and volume of a backup, or why it cannot be taken. */
 export type Location = BackupStatus | string

@@ -1,12 +1,8 @@
 /** Backs up one member of a StatefulSet that declares replicas. Other subjects pass through unchanged. */
-import {
-  claimOrdinal,
-  REPLICA_ORDINALS,
-  REPLICA_SERIES,
-  replicaOrdinals,
-  replicaSeries,
-} from '../../crds/backup/replica-backups.ts'
+
+import { claimOrdinal, replicaOrdinals, replicaSeries } from '../../crds/backup/replica-backups.ts'
 import { type BackupStatus, backupTimeMs } from '../../crds/backup/volume-backup.ts'
+import { REPLICA_ORDINALS, REPLICA_SERIES } from '../../crds/keys/backups.ts'
 import type { StatefulSet } from '../../crds/kubernetes/index.ts'
 import { listSiblingClaims, type Membership } from '../../crds/kubernetes/replicated-claims.ts'
 import { namespaceOf } from '../../lib/client/informer.ts'

@@ -6,12 +6,12 @@ import {
   type BackupStatus,
   backupTemplateKey,
   backupTimeMs,
-  IMPORTED,
   isFinished,
   sourceFor,
   sourceKey,
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
+import { IMPORTED_SNAPSHOT } from '../../crds/keys/backups.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { findReplicaMembership, type Membership } from '../../crds/kubernetes/replicated-claims.ts'
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
@@ -58,7 +58,7 @@ const MAX_WARNINGS = 5
 
 /** An interrupted import never finishes, and must not block the schedule. */
 export function isActive(backup: Readonly<VolumeBackup>): boolean {
-  return !isFinished(backup) && !backup.metadata.annotations?.[IMPORTED]
+  return !isFinished(backup) && !backup.metadata.annotations?.[IMPORTED_SNAPSHOT]
 }
 
 export function findSubject({ kind, namespace, name }: BackupSource, { units, claims }: Context): Subject | undefined {

@@ -4,6 +4,8 @@
  */
 
 import { MACHINE_LEASES } from '../../crds/group.ts'
+import { DISPLACEMENT } from '../../crds/keys/compose.ts'
+import { DisplacementJson } from '../../crds/keys/json/compose.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { isServiceObject } from '../../crds/kubernetes/compose-labels.ts'
@@ -19,7 +21,7 @@ import { sameJson } from '../../lib/encoding/same-json.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { withWatches } from '../workloads/shared/controller.ts'
 import { watch } from '../workloads/shared/dependents.ts'
-import { Displacement, plan, type Restart, type Service } from './plan.ts'
+import { type Displacement, plan, type Restart, type Service } from './plan.ts'
 
 interface Options extends ControllerDeps {
   readonly client: Pick<ApiClient, 'get' | 'patch'>
@@ -29,9 +31,6 @@ interface Options extends ControllerDeps {
   readonly jobs: Informer<Job>
   readonly leases: Pick<Informer<Lease>, 'get'>
 }
-
-/** On a project's Namespace: its latest `Displacement`, which outlasts the evicted pods and this process. */
-const DISPLACEMENT = 'flotilla.dev/compose-displacement'
 
 function projectNamespace(object: Readonly<ApiObject> | undefined): string | undefined {
   return object && isServiceObject(object) ? object.metadata.namespace : undefined
@@ -49,8 +48,10 @@ export function createComposeRecovery(options: Options): Runnable {
       records.delete(namespace)
       return DONE
     }
-    if (!records.has(namespace))
-      records.set(namespace, readRecord(await client.get(Namespace, namespace, { signal }).catch(ignoreApiError(404))))
+    if (!records.has(namespace)) {
+      const stored = await client.get(Namespace, namespace, { signal }).catch(ignoreApiError(404))
+      records.set(namespace, DisplacementJson.read(stored))
+    }
     const recorded = records.get(namespace)
     const nowMs = clock.now().getTime()
     const { displacement, restarts, requeueAfterMs } = plan({
@@ -85,14 +86,6 @@ function listServices(namespace: string, { pods, deployments, statefulSets, jobs
     workload,
     pods: owned.filter(({ metadata }) => selects(workload.spec.selector ?? {}, metadata.labels ?? {})),
   }))
-}
-
-function readRecord(namespace: Readonly<Namespace> | undefined): Displacement | undefined {
-  try {
-    return Displacement.parse(JSON.parse(namespace?.metadata.annotations?.[DISPLACEMENT] ?? ''))
-  } catch {
-    return undefined
-  }
 }
 
 async function startAgain(

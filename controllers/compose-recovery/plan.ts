@@ -1,14 +1,11 @@
 /** Tracks the period in which the fleet has displaced services of a project, and finds the failures that it caused. Pure. */
-import * as z from 'zod'
+
+import type { DisplacementJson } from '../../crds/keys/json/compose.ts'
+import type { ValueOf } from '../../crds/keys/json/key.ts'
+import { INTERRUPTED_CONDITION } from '../../crds/keys/workloads.ts'
 import type { Deployment, Job, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { findDisruptionTarget } from '../../lib/domain/workloads/disruption-target.ts'
-import {
-  findPodCondition,
-  INTERRUPTED_CONDITION,
-  isFailure,
-  listExits,
-  type ReplicaExit,
-} from '../../lib/domain/workloads/exits.ts'
+import { findPodCondition, isFailure, listExits, type ReplicaExit } from '../../lib/domain/workloads/exits.ts'
 import {
   hasLostContainers,
   isActive,
@@ -20,17 +17,7 @@ import { wasStableRun } from '../../lib/domain/workloads/restart-policy.ts'
 import { finalCondition } from '../workloads/job/observed.ts'
 import { shortestDelay } from '../workloads/shared/values.ts'
 
-export const Displacement = z.object({
-  sinceMs: z.number(),
-  /** Since when all displaced services have been running, ready or not. */
-  runningSinceMs: z.number().optional(),
-  /** When all displaced services were back. */
-  untilMs: z.number().optional(),
-  /** The names of workloads. */
-  displaced: z.array(z.string()),
-  restarted: z.array(z.string()),
-})
-export type Displacement = z.output<typeof Displacement>
+export type Displacement = ValueOf<typeof DisplacementJson>
 
 export interface Service {
   readonly workload: Readonly<Deployment | StatefulSet | Job>

@@ -1,5 +1,6 @@
 /** Keeps the records of a claim in step with its PersistentVolumes, and with the directories that have none. Pure. */
 
+import { KEEP_UNTIL, NAMESPACE_UID, NEWER_COPY, RELEASE_TIME, REPLACED_BY } from '../../crds/keys/volumes.ts'
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
 import {
@@ -7,14 +8,10 @@ import {
   directoryState,
   isDirectoryName,
   isErasedWithClaim,
-  NAMESPACE_UID,
-  NEWER_COPY,
-  REPLACED_BY,
   restoredRevision,
 } from '../../crds/machine/volume-directories.ts'
-import { KEEP_UNTIL } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, findCurrent, isAbandoned, isUnknownData } from '../../lib/domain/data-copies/copies.ts'
-import { RELEASE_TIME, UNDO_PERIOD_MS } from '../../lib/domain/data-copies/deleted-claims.ts'
+import { UNDO_PERIOD_MS } from '../../lib/domain/data-copies/deleted-claims.ts'
 import { isReachableFrom, pinnedMachine } from '../../lib/domain/data-copies/volume-affinity.ts'
 import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import { firstResult } from '../../lib/util/first-result.ts'

@@ -1,8 +1,10 @@
 /** Deletes the copies that have expired or were discarded, if `mayDelete` allows it. Pure. */
+
+import { KEEP_UNTIL } from '../../crds/keys/volumes.ts'
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { heldBy, isErasedWithClaim } from '../../crds/machine/volume-directories.ts'
-import { KEEP_UNTIL, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, expiryTime, isAwaitingCheck, isKept, ownerKey } from '../../lib/domain/data-copies/copies.ts'
 import { type DeletionRequest, isEmptyLeftover, mayDelete } from '../../lib/domain/data-copies/deletion.ts'
 import { firstResult } from '../../lib/util/first-result.ts'

@@ -1,19 +1,13 @@
 /** Pins a `local` or `hostPath` volume to the machine of its current copy, if its node affinity does not. Pure. */
+
+import { PINNED_TO, USED_ON_SEVERAL } from '../../crds/keys/volumes.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { type Copy, findCurrent } from '../../lib/domain/data-copies/copies.ts'
-import {
-  isDeclaredShared,
-  namedMachine,
-  PINNED_TO,
-  pinnedMachine,
-} from '../../lib/domain/data-copies/volume-affinity.ts'
+import { isDeclaredShared, namedMachine, pinnedMachine } from '../../lib/domain/data-copies/volume-affinity.ts'
 import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import { findVolume, type Observed, type Volume } from './observed.ts'
 import type { Step } from './steps.ts'
-
-/** Volume annotation: keeps a later drain or rollout, which may leave pods on only one machine, from pinning it. */
-const USED_ON_SEVERAL = 'flotilla.dev/used-on-several-machines'
 
 export function pinVolume(observed: Observed): Step | undefined {
   const copy = findCurrent(observed.copies)

@@ -1,5 +1,6 @@
 /** Chooses the addresses that a DNSName publishes. Pure. */
 import type { DNSName, Withdrawal } from '../../crds/dns/dns-name.ts'
+import { REBOOT_LOCK_ANNOTATION, UPDATE_UNDO } from '../../crds/keys/machines.ts'
 import { isDraining } from '../../crds/machine/drain.ts'
 import { isDeclaredRepaired } from '../../crds/machine/isolation.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -12,7 +13,6 @@ import { activeRequest } from '../../lib/domain/machines/drain-request.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { canForward } from '../load-balancer/plan.ts'
 import { isMarkedUnknown, type LeaseVerdict } from '../machine-lifecycle/plan.ts'
-import { REBOOT_LOCK_ANNOTATION, UNDO_ANNOTATION } from '../update/reboot-lock.ts'
 
 /** How long the proxy of a withdrawn address must be healthy before the address is published again. */
 const STABLE_MS = { afterFailure: 120_000, afterPlannedAbsence: 10_000 }
@@ -67,7 +67,7 @@ function isLeaving(machine: Readonly<Machine>): boolean {
 }
 
 function isDrainedByUser(machine: Readonly<Machine>): boolean {
-  return isDraining(machine) && machine.metadata.annotations?.[UNDO_ANNOTATION] === undefined
+  return isDraining(machine) && machine.metadata.annotations?.[UPDATE_UNDO] === undefined
 }
 
 export function isPublishable({ spec }: Readonly<DNSName>, { address }: ProxyState): boolean {

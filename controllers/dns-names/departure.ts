@@ -1,10 +1,10 @@
 /** Decides whether a drain, a reboot or a removal must wait, because clients may still resolve a name to the machine. Pure. */
 import { type DNSName, MAX_TTL_SECONDS } from '../../crds/dns/dns-name.ts'
+import { REBOOT_LOCK_ANNOTATION } from '../../crds/keys/machines.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { formatTime } from '../../lib/time/format.ts'
-import { REBOOT_LOCK_ANNOTATION } from '../update/reboot-lock.ts'
 import { listUsableProxies, readProxyState } from './addresses.ts'
 
 /** A provider that has been failing for this long no longer delays anything. */

@@ -1,6 +1,7 @@
 /** Brings the records of one DNSName up to date at its provider, and releases a name that is being deleted. */
 import { randomUUID } from 'node:crypto'
-import { DNS_SECRET_NAMESPACE, DNSName, RELEASE_FINALIZER } from '../../crds/dns/dns-name.ts'
+import { DNS_SECRET_NAMESPACE, DNSName } from '../../crds/dns/dns-name.ts'
+import { RELEASE_FINALIZER } from '../../crds/keys/ingress.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'

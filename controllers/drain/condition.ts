@@ -1,5 +1,6 @@
 /** Describes the progress of a drain in the Machine's condition Drained. Pure. */
-import { AWAITING_DNS, DRAINED, type DrainGroup, MOVED_FROM } from '../../crds/machine/drain.ts'
+import { MOVED_FROM } from '../../crds/keys/machines.ts'
+import { AWAITING_DNS, DRAINED, type DrainGroup } from '../../crds/machine/drain.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'

@@ -1,6 +1,8 @@
 /** Looks up the objects that drains concern through indexes, so that a drain does not read the rest of the fleet. */
+
+import { EVICT_FROM_ANNOTATION, MOVED_FROM } from '../../crds/keys/machines.ts'
 import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
-import { DRAINED, drainTaint, EVICT_FROM_ANNOTATION, MOVED_FROM } from '../../crds/machine/drain.ts'
+import { DRAINED, drainTaint } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { keyOf, versionOf } from '../../lib/client/informer.ts'

@@ -4,18 +4,10 @@
  * elsewhere or reported unschedulable. Pure and stateless.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { EVICT_FROM_ANNOTATION, MOVED_FROM, MOVED_UNREADY } from '../../crds/keys/machines.ts'
 import { isServiceObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
-import {
-  DRAINED,
-  drainParallelism,
-  drainTaint,
-  EVICT_FROM_ANNOTATION,
-  findDrainGroups,
-  isDraining,
-  MOVED_FROM,
-  MOVED_UNREADY,
-} from '../../crds/machine/drain.ts'
+import { DRAINED, drainParallelism, drainTaint, findDrainGroups, isDraining } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findPodFault } from '../../crds/machine/machine-faults.ts'
 import type { Unit } from '../../crds/unit/unit.ts'

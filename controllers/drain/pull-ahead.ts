@@ -4,7 +4,7 @@
  */
 import { once } from 'node:events'
 import type { Logger } from 'pino'
-import { CONFIG_HASH } from '../../crds/kubernetes/compose-labels.ts'
+import { CONFIG_HASH } from '../../crds/keys/compose.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { hasAgentFeature, IMAGE_PULLS, PULLED_IMAGE_COPIES } from '../../crds/machine/agent-features.ts'
 import type { Machine } from '../../crds/machine/machine.ts'

@@ -3,7 +3,7 @@
  * container, and projects rely on that, for example to initialize a database whose health check passes only afterward.
  * Pure.
  */
-import { ONE_OFF_LABEL } from '../../crds/kubernetes/compose-labels.ts'
+import { ONE_OFF_LABEL } from '../../crds/keys/compose.ts'
 import type { Pod, Service } from '../../crds/kubernetes/index.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { isOnLostMachine } from '../../lib/domain/workloads/pod-state.ts'

@@ -1,5 +1,6 @@
 /** A series of failures of one workload, stored as an Event with a count. Pure. */
 import { EVENT_NAMESPACE } from '../../crds/group.ts'
+import { PROGRAM_HASH, RESTART_NUMBER } from '../../crds/keys/server.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Event } from '../../crds/kubernetes/index.ts'
 import { Unit } from '../../crds/unit/unit.ts'
@@ -13,10 +14,6 @@ import { type Failure, MIN_RUN_MS } from './detect.ts'
 export const SERIES_NAME_PREFIX = 'failures.'
 /** A longer gap starts a new series. Events expire after the same time. */
 export const MAX_GAP_MS = 3_600_000
-/** Event annotation: the `hashProgram` of the workload that failed. */
-const PROGRAM_HASH = 'flotilla.dev/program-hash'
-/** Event annotation: the `restartNumber` of the latest failure. */
-const RESTART_NUMBER = 'flotilla.dev/restart-number'
 
 export function locateSeries({ metadata }: Readonly<ApiObject>): { name: string; namespace: string } {
   return { name: SERIES_NAME_PREFIX + metadata.uid, namespace: metadata.namespace ?? EVENT_NAMESPACE }

@@ -4,6 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import { HOST_CLAIMS, INGRESS_CONTROLLER } from '../../crds/keys/ingress.ts'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import * as kinds from '../../crds/kubernetes/network.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -14,14 +15,8 @@ import { distinctChanges, type Informer } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { CLAIMS, claimedHostsOf, readClaims, writeClaims } from '../../lib/domain/ingress/claims.ts'
-import {
-  CLASS_NAME,
-  CONTROLLER_NAME,
-  type Ingress,
-  type IngressClass,
-  isOfOtherController,
-} from '../../lib/domain/ingress/class.ts'
+import { claimedHostsOf, readClaims, writeClaims } from '../../lib/domain/ingress/claims.ts'
+import { CLASS_NAME, type Ingress, type IngressClass, isOfOtherController } from '../../lib/domain/ingress/class.ts'
 import {
   type IngressVerdict,
   isHandledByBuiltInController,
@@ -85,7 +80,7 @@ function reconcileClass({ client, ingressClasses }: IngressOptions): Reconcile {
     const hasOthers = ingressClasses.list().some((each) => each !== own && isOfOtherController(each))
     if (own === undefined) {
       const metadata = { name, ...(!hasOthers && { annotations: AS_DEFAULT }) }
-      await client.create(kinds.IngressClass, { metadata, spec: { controller: CONTROLLER_NAME } }, { signal })
+      await client.create(kinds.IngressClass, { metadata, spec: { controller: INGRESS_CONTROLLER } }, { signal })
       return DONE
     }
     const annotations = defaultChange(own, hasOthers)
@@ -126,7 +121,7 @@ function createStatusWriter({ client }: IngressOptions) {
 function claimsChange(ingress: Ingress) {
   const claims = readClaims(ingress)
   if (claimedHostsOf(ingress).every((host) => claims.has(host))) return undefined
-  return { metadata: { annotations: { [CLAIMS]: writeClaims(ingress, ingress, new Date()) } } }
+  return { metadata: { annotations: { [HOST_CLAIMS]: writeClaims(ingress, ingress, new Date()) } } }
 }
 
 function statusChange(current: readonly object[], wanted: readonly object[]) {

@@ -1,16 +1,11 @@
 /** Computes the built-in IngressClass's default annotations, and the addresses and problems of its Ingresses. Pure. */
 
+import { AUTOMATIC_DEFAULT, INGRESS_CONTROLLER } from '../../crds/keys/ingress.ts'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { resolvePort } from '../../lib/domain/ingress/backends.ts'
-import {
-  AUTOMATIC_DEFAULT,
-  CONTROLLER_NAME,
-  INGRESS_READY,
-  type IngressClass,
-  IS_DEFAULT,
-} from '../../lib/domain/ingress/class.ts'
+import { INGRESS_READY, type IngressClass, IS_DEFAULT } from '../../lib/domain/ingress/class.ts'
 import { FIREWALL_BLOCKED, isExcluded } from '../../lib/domain/ingress/machines.ts'
 import type { IngressVerdict } from '../../lib/domain/ingress/plan.ts'
 import type { Problem } from '../../lib/domain/ingress/problem.ts'
@@ -23,7 +18,7 @@ export const AS_DEFAULT = { [IS_DEFAULT]: 'true', [AUTOMATIC_DEFAULT]: 'true' }
 /** A merge patch of the annotations, or undefined. A value of `is-default-class` that a user set is left alone. */
 export function defaultChange(own: IngressClass, hasOthers: boolean): Record<string, string | null> | undefined {
   const { [IS_DEFAULT]: isDefault, [AUTOMATIC_DEFAULT]: automatic } = own.metadata.annotations ?? {}
-  if (own.spec?.controller !== CONTROLLER_NAME) return undefined
+  if (own.spec?.controller !== INGRESS_CONTROLLER) return undefined
   if (isDefault === undefined && !hasOthers) return AS_DEFAULT
   if (automatic === undefined) return undefined
   if (isDefault !== 'true') return { [AUTOMATIC_DEFAULT]: null }

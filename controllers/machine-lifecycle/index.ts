@@ -8,6 +8,7 @@
  * acts.
  */
 import { MACHINE_LEASES } from '../../crds/group.ts'
+import { STOPPED_FINALIZER } from '../../crds/keys/workloads.ts'
 import { Lease, type Pod } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
@@ -27,7 +28,6 @@ import {
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { machineOfPod } from '../../lib/domain/workloads/pod-state.ts'
-import { STOPPED_FINALIZER } from '../../lib/domain/workloads/unit-exclusive.ts'
 import { machinesOfUnit, setNotActive } from '../../lib/domain/workloads/unit-state.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'

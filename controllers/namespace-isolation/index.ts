@@ -2,17 +2,15 @@
  * The namespace-isolation controller excludes the pods of Compose projects from the policy that `flotilla set
  * isolation` of version 0.4.0 writes. A migration would not suffice, because that CLI may still be in use.
  */
+
+import { ISOLATION_LABEL } from '../../crds/keys/network.ts'
 import { NetworkPolicy } from '../../crds/kubernetes/index.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import {
-  ISOLATION_LABEL,
-  NON_COMPOSE_PODS,
-  SAME_NAMESPACE_POLICY,
-} from '../../lib/domain/network/namespace-isolation.ts'
+import { NON_COMPOSE_PODS, SAME_NAMESPACE_POLICY } from '../../lib/domain/network/namespace-isolation.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 

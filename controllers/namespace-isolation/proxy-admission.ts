@@ -3,6 +3,7 @@
  * one. The policy follows the machines, and is deleted with the last such route or with the isolation.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { ISOLATION_LABEL } from '../../crds/keys/network.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { NetworkPolicy, type Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -22,7 +23,7 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import type { Ingress, IngressClass } from '../../lib/domain/ingress/class.ts'
 import { isExcluded } from '../../lib/domain/ingress/machines.ts'
 import { machineAddresses } from '../../lib/domain/network/host-addresses.ts'
-import { ISOLATION_LABEL, isProxyPolicy, PROXY_POLICY } from '../../lib/domain/network/namespace-isolation.ts'
+import { isProxyPolicy, PROXY_POLICY } from '../../lib/domain/network/namespace-isolation.ts'
 import { withWatches } from '../workloads/shared/controller.ts'
 import { watch } from '../workloads/shared/dependents.ts'
 import { admitsProxies, type PolicySpec, planProxyPolicies } from './proxy-policies.ts'

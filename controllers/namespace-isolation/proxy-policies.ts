@@ -1,9 +1,11 @@
 /** Plans the NetworkPolicies that admit the ingress proxies to the isolated pods of one namespace. Pure. */
+
+import { ADMIT_PROXIES } from '../../crds/keys/ingress.ts'
 import type { NetworkPolicy, Service } from '../../crds/kubernetes/index.ts'
 import { selectIngressPolicies } from '../../lib/domain/diagnosis/network-policy.ts'
 import { listServiceBackends, resolvePort } from '../../lib/domain/ingress/backends.ts'
 import { type Ingress, type IngressClass, isOfBuiltInClass } from '../../lib/domain/ingress/class.ts'
-import { ADMIT_PROXIES, isProxyPolicy, proxyPolicyName } from '../../lib/domain/network/namespace-isolation.ts'
+import { isProxyPolicy, proxyPolicyName } from '../../lib/domain/network/namespace-isolation.ts'
 
 export type PolicySpec = NonNullable<NetworkPolicy['spec']>
 

@@ -1,4 +1,6 @@
 /** Finds each machine's fault, and decides from the reports of the whole fleet whether to believe it. Pure. */
+
+import { REBOOT_LOCK_ANNOTATION } from '../../crds/keys/machines.ts'
 import { LINK_SYMPTOMS, PROBED_PEERS } from '../../crds/machine/isolation.ts'
 import type { Isolation, PeerLink } from '../../crds/machine/isolation-fields.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -14,7 +16,6 @@ import {
 } from '../../lib/domain/machines/network-isolation.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { isMarkedUnknown } from '../machine-lifecycle/plan.ts'
-import { REBOOT_LOCK_ANNOTATION } from '../update/reboot-lock.ts'
 
 /** `inconclusive`: the agent is starting, or its fault does not show whether traffic passes. */
 export type Connectivity = 'connected' | 'disconnected' | 'inconclusive' | 'down'

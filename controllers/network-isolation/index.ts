@@ -2,7 +2,7 @@
  * The network-isolation controller takes half-dead and flapping machines out of service. It owns `status.isolation` of
  * Machines, and the condition NetworkUnavailable, which repeats that verdict if the cause is the pod network.
  */
-import { REPAIRED_ANNOTATION } from '../../crds/machine/isolation.ts'
+import { REPAIRED_ANNOTATION } from '../../crds/keys/machines.ts'
 import type { Isolation } from '../../crds/machine/isolation-fields.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { findDiskFailure } from '../../crds/machine/machine-faults.ts'

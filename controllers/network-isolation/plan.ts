@@ -1,5 +1,6 @@
 /** Decides when a machine is taken out of service, and when it returns. Pure. */
-import { isOutOfService, REPAIRED_ANNOTATION } from '../../crds/machine/isolation.ts'
+import { REPAIRED_ANNOTATION } from '../../crds/keys/machines.ts'
+import { isOutOfService } from '../../crds/machine/isolation.ts'
 import type { Isolation } from '../../crds/machine/isolation-fields.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'

@@ -5,15 +5,11 @@
 
 import type { Logger } from 'pino'
 import { Namespace } from '../../crds/index.ts'
+import { DELETED_IN_USE, DIRECTORY_PROVISIONER } from '../../crds/keys/volumes.ts'
 import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/kubernetes/index.ts'
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import {
-  claimKeyOf,
-  DIRECTORY_PROVISIONER,
-  directoryMachine,
-  supersededBy,
-} from '../../crds/machine/volume-directories.ts'
+import { claimKeyOf, directoryMachine, supersededBy } from '../../crds/machine/volume-directories.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, distinctChanges, type Informer, keyOf } from '../../lib/client/informer.ts'
@@ -22,7 +18,6 @@ import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { RESTORES_NAMESPACE, readRestores } from '../../lib/domain/backups/server-restores.ts'
 import { type Copy, ownerKey } from '../../lib/domain/data-copies/copies.ts'
-import { DELETED_IN_USE } from '../../lib/domain/data-copies/deleted-claims.ts'
 import { createReportWait } from '../../lib/domain/data-copies/report-wait.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'

@@ -1,21 +1,15 @@
 /** Which existing volumes can serve a claim. The scheduler and the binder share this, so that they agree. Pure. */
 
+import { BINDING_MODE, DIRECTORY_PROVISIONER } from '../../crds/keys/volumes.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
-import {
-  claimKeyOf,
-  DIRECTORY_PROVISIONER,
-  PROVISIONER_ANNOTATION,
-  usedBytes,
-} from '../../crds/machine/volume-directories.ts'
+import { claimKeyOf, PROVISIONER_ANNOTATION, usedBytes } from '../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
 type Volume = Readonly<PersistentVolume>
 
-/** Claim annotation: the volumeBindingMode of its class, if that is WaitForFirstConsumer. The binder sets it for the scheduler. */
-export const BINDING_MODE = 'flotilla.dev/volume-binding-mode'
 export const WAIT_FOR_FIRST_CONSUMER = 'WaitForFirstConsumer'
 
 export function isDelayed({ metadata }: Claim): boolean {

@@ -1,40 +1,39 @@
 /** Decides how a PersistentVolumeClaim gets its volume, and what happens to a volume without a claim. Pure. */
 
+import {
+  BINDING_MODE,
+  DELETED_IN_USE,
+  DIRECTORY_MACHINE,
+  DIRECTORY_PROVISIONER,
+  DIRECTORY_STATE,
+  KEEP_UNTIL,
+  NEWER_COPY,
+  PREVIOUS_RECLAIM_POLICY,
+  RELEASE_TIME,
+  REPLACED_BY,
+  USED_BYTES,
+} from '../../crds/keys/volumes.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import {
   claimKeyOf,
-  DIRECTORY_MACHINE,
-  DIRECTORY_PROVISIONER,
-  DIRECTORY_STATE,
   type DirectoryState,
   directoryMachine,
   directoryState,
   isErasedWithClaim,
   isToBeRemoved,
   mayContainData,
-  NEWER_COPY,
   PROVISIONER_ANNOTATION,
-  REPLACED_BY,
-  USED_BYTES,
 } from '../../crds/machine/volume-directories.ts'
-import { KEEP_UNTIL, PREVIOUS_RECLAIM_POLICY } from '../../crds/machine/volume-transfer.ts'
 import type { Draft } from '../../lib/client/client.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
 import { type Copy, isUnknownData, mayBeUnknownData } from '../../lib/domain/data-copies/copies.ts'
-import {
-  DELETED_IN_USE,
-  isDeletedInUse,
-  needsDeletionMark,
-  RELEASE_TIME,
-  UNDO_PERIOD_MS,
-} from '../../lib/domain/data-copies/deleted-claims.ts'
+import { isDeletedInUse, needsDeletionMark, UNDO_PERIOD_MS } from '../../lib/domain/data-copies/deleted-claims.ts'
 import { isReachableFrom } from '../../lib/domain/data-copies/volume-affinity.ts'
 import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import {
   assignVolumes,
-  BINDING_MODE,
   candidatesFor,
   findVolumeMismatch,
   isDelayed,

@@ -3,6 +3,7 @@
  * reports the successor. If that one was replaced too, its machine reports the next.
  */
 
+import { KEEP_UNTIL, REPLACED_BY, REPLACED_VOLUME, RESTORED_FROM, SUPERSEDED_BY } from '../../crds/keys/volumes.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { PersistentVolume, PersistentVolumeClaim, type Pod } from '../../crds/kubernetes/index.ts'
 import {
@@ -11,14 +12,9 @@ import {
   directoryState,
   heldBy,
   isDirectoryName,
-  REPLACED_BY,
-  REPLACED_VOLUME,
-  RESTORED_FROM,
-  SUPERSEDED_BY,
   type Successor,
   supersededBy,
 } from '../../crds/machine/volume-directories.ts'
-import { KEEP_UNTIL } from '../../crds/machine/volume-transfer.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter, Draft } from '../../lib/client/client.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'

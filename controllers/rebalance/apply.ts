@@ -1,7 +1,7 @@
 /** Evicts a group and waits for its replacement. The API server and the drain controller enforce the budgets again. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Pod, Unit } from '../../crds/index.ts'
-import { EVICT_FROM_ANNOTATION } from '../../crds/machine/drain.ts'
+import { EVICT_FROM_ANNOTATION } from '../../crds/keys/machines.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { controllerUid } from '../../lib/domain/workloads/owner-references.ts'
 import { isPodAvailable } from '../../lib/domain/workloads/pod-state.ts'

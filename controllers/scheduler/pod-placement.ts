@@ -1,7 +1,8 @@
 /** Translates a Pod's spec into placement constraints. Pure. */
 
+import { CONFIG_HASH } from '../../crds/keys/compose.ts'
 import type { Selector } from '../../crds/kind/label-selector.ts'
-import { CONFIG_HASH, isComposeObject, SERVICE_LABEL, toTemplateKey } from '../../crds/kubernetes/compose-labels.ts'
+import { isComposeObject, SERVICE_LABEL, toTemplateKey } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { MACHINE_SPREAD } from '../../crds/kubernetes/node-labels.ts'
 import { unmergedRequirements } from '../../crds/kubernetes/pod/label-keys.ts'

@@ -4,6 +4,7 @@
  */
 
 import { isDeepStrictEqual } from 'node:util'
+import { MACHINE_OF } from '../../crds/keys/workloads.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import type { PodCondition } from '../../crds/kubernetes/pod/status.ts'
@@ -28,8 +29,6 @@ import { buildClaimConstraints, claimKeysOf, claimNames, neighborKeysOf, type St
 type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 type Indexed<T> = Source<T> & Pick<Informer<T>, 'inGroup'>
 
-/** The Pod equivalent of a Unit's `spec.placement.machineOf`. */
-const MACHINE_OF = 'flotilla.dev/machine-of'
 export const DEFAULT_SCHEDULER = 'default-scheduler'
 
 interface Sources extends Storage {

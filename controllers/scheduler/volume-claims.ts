@@ -1,7 +1,8 @@
 /** Translates a pod's PersistentVolumeClaims into placement constraints. */
 
+import { NEWER_COPY, SAME_MACHINE_AS } from '../../crds/keys/volumes.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
-import { heldBy, NEWER_COPY, SAME_MACHINE_AS } from '../../crds/machine/volume-directories.ts'
+import { heldBy } from '../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import { affinityTerms } from '../../lib/domain/data-copies/volume-affinity.ts'
 import { ephemeralClaimName, isOwnedByPod, volumeClaimName } from '../../lib/domain/workloads/pod-sources.ts'

@@ -5,6 +5,7 @@
  */
 
 import type { Logger } from 'pino'
+import { PENDING_SWITCH_ANNOTATION } from '../../crds/keys/network.ts'
 import { Namespace, type Pod, type Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { publishedServiceRange } from '../../crds/subnet/service-range.ts'
@@ -19,7 +20,6 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { hasSecureDefaults, SETTINGS_NAMESPACE } from '../../lib/domain/access/fleet-settings.ts'
 import { NETWORK_READY } from '../../lib/domain/machines/network-isolation.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
-import { PENDING_SWITCH_ANNOTATION } from '../../lib/domain/network/backend.ts'
 import { ROOT_NAME } from '../../lib/domain/network/root-subnet.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { type Action, canExpire, machineStateOf, plan } from './plan.ts'

@@ -1,14 +1,12 @@
 /** How long an updated instance must be available before the rollout continues. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { PROBE_CHANGED_ANNOTATION } from '../../crds/keys/workloads.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { probeFailureSeconds } from '../../lib/domain/workloads/probe-timing.ts'
 import { restartHash } from '../../lib/domain/workloads/unit-hash.ts'
 import { isServing, isUnitAvailable } from '../../lib/domain/workloads/unit-state.ts'
 import type { Spec } from './instances.ts'
-
-/** Marks an instance whose last update changed the probe of a running process. */
-export const PROBE_CHANGED_ANNOTATION = 'flotilla.dev/probe-changed'
 
 /** Default of `minReadySeconds`. Long enough to catch a program that fails immediately. */
 const MIN_READY_SECONDS = 0.5

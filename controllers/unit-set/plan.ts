@@ -1,22 +1,18 @@
 /** Plans the changes to a parent's instances and its status. Pure and deterministic. */
 import { isDeepStrictEqual } from 'node:util'
+import { INSTANCE_OF, PREVIOUSLY_EXITED_ANNOTATION, PROBE_CHANGED_ANNOTATION } from '../../crds/keys/workloads.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { checkUnitName } from '../../crds/unit/unit-name.ts'
-import { INSTANCE_OF, isGlobal, isParent } from '../../crds/unit/unit-set.ts'
+import { isGlobal, isParent } from '../../crds/unit/unit-set.ts'
 import { maxUnavailableOf } from '../../lib/domain/workloads/max-unavailable.ts'
 import {
   findUnfinishedRestart,
   readRestartStamp,
   withRestartStamp,
 } from '../../lib/domain/workloads/unit-restart-request.ts'
-import {
-  isActive,
-  isExitedOrSkipped,
-  isUnitAvailable,
-  PREVIOUSLY_EXITED_ANNOTATION,
-} from '../../lib/domain/workloads/unit-state.ts'
+import { isActive, isExitedOrSkipped, isUnitAvailable } from '../../lib/domain/workloads/unit-state.ts'
 import { byKey, type Instance, instancesOf, type Spec, withBinding, withoutRolledFields } from './instances.ts'
-import { type AvailableTimes, inheritsReadiness, minReadyMs, PROBE_CHANGED_ANNOTATION } from './min-ready.ts'
+import { type AvailableTimes, inheritsReadiness, minReadyMs } from './min-ready.ts'
 import { type Member, planRollout, type Routing } from './rollout.ts'
 import { type ParentStatusReport, planStatus } from './status.ts'
 

@@ -1,8 +1,8 @@
 /** Chooses the instances that a rolling update or restart changes next. Pure. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { MOVED_FROM } from '../../crds/keys/machines.ts'
 import type { Service } from '../../crds/kubernetes/service.ts'
-import { MOVED_FROM } from '../../crds/machine/drain.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, READY } from '../../crds/unit/unit-conditions.ts'
 import { isGlobal } from '../../crds/unit/unit-set.ts'

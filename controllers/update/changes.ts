@@ -1,5 +1,6 @@
 /** Plans the writes to a policy's Machines, with and without a reboot lock. Pure. */
 
+import { REBOOT_LOCK_ANNOTATION } from '../../crds/keys/machines.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { REBOOTING_PHASES } from '../../lib/domain/update/rebooting.ts'
@@ -13,7 +14,6 @@ import {
   followDrainedPods,
   hasAcknowledged,
   type MachinePatch,
-  REBOOT_LOCK_ANNOTATION,
   type RebootLockState,
   restoreMachine,
   revokeLock,

@@ -3,15 +3,13 @@
  * They are pending while the machine reboots, so no health gate would see them. The machine is uncordoned for them
  * during its trial, and it passes only once they are ready. Pure.
  */
+
+import { AWAITED_PODS, DRAINED_OWNERS } from '../../crds/keys/machines.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { AWAITED_PODS } from '../../lib/domain/update/reboot-locks.ts'
 import { controllerKind, controllerUid } from '../../lib/domain/workloads/owner-references.ts'
 import { isActive, isPodAvailable } from '../../lib/domain/workloads/pod-state.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-
-/** Machine annotation: the controller UID of each pod that was ready before the drain, separated by commas. */
-export const DRAINED_OWNERS = 'flotilla.dev/update-drained'
 
 /** Returns at least the pods of this machine and the unscheduled ones. Called only while it holds a reboot lock. */
 export type ListPods = (machine: string) => readonly Readonly<Pod>[]

@@ -6,6 +6,8 @@
  * Flotilla itself (upgrade/).
  */
 
+import { KEY_PREFIX } from '../../crds/keys/declaration.ts'
+import { REBOOT_STRATEGY_LABEL } from '../../crds/keys/machines.ts'
 import type { Selector } from '../../crds/kind/label-selector.ts'
 import { EndpointSlice, type Pod } from '../../crds/kubernetes/index.ts'
 import { nodeLabels } from '../../crds/kubernetes/node-labels.ts'
@@ -22,7 +24,7 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
-import { REBOOT_STRATEGY_LABEL, rebootLocksOf } from '../../lib/domain/update/reboot-locks.ts'
+import { rebootLocksOf } from '../../lib/domain/update/reboot-locks.ts'
 import { machineOfPod } from '../../lib/domain/workloads/pod-state.ts'
 import { type Clock, systemClock, watchClock } from '../../lib/time/clock.ts'
 import { createChannelPoller } from './channels.ts'
@@ -183,7 +185,7 @@ function planInputsOf(machine: Readonly<Machine>, policies: readonly Readonly<Up
   const labels = nodeLabels(machine)
   return [
     { uid, generation, spec: machine.spec },
-    Object.entries(annotations).filter(([key]) => key.startsWith('flotilla.dev/')),
+    Object.entries(annotations).filter(([key]) => key.startsWith(KEY_PREFIX)),
     [REBOOT_STRATEGY_LABEL, ...policies.flatMap(labelKeysOf)].map((key) => labels[key]),
     { update, updateSlots, bootID, machineID, addresses },
     [isMachineReady(machine), findCondition(conditions, DRAINED)],

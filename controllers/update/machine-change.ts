@@ -1,10 +1,11 @@
 /** Builds the minimal merge patch for a Machine's update. Pure. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { REBOOT_LOCK_ANNOTATION } from '../../crds/keys/machines.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
 import { REBOOTING_PHASES } from '../../lib/domain/update/rebooting.ts'
-import { type Desired, type MachinePatch, REBOOT_LOCK_ANNOTATION, restoreMachine } from './reboot-lock.ts'
+import { type Desired, type MachinePatch, restoreMachine } from './reboot-lock.ts'
 
 export interface Change {
   readonly machine: Readonly<Machine>

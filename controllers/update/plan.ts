@@ -3,6 +3,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { DNSName } from '../../crds/dns/dns-name.ts'
+import { POSTPONED_ANNOTATION, REBOOT_LOCK_ANNOTATION } from '../../crds/keys/machines.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
@@ -11,7 +12,7 @@ import { assignMachines } from '../../lib/domain/update/reboot-membership.ts'
 import { findDnsCutoff, findDnsWait } from '../dns-names/departure.ts'
 import type { ListPods } from './drained-pods.ts'
 import { buildCleanupChange, type Change } from './machine-change.ts'
-import { CLOCK_SKEW_MS, POSTPONED_ANNOTATION, REBOOT_LOCK_ANNOTATION } from './reboot-lock.ts'
+import { CLOCK_SKEW_MS } from './reboot-lock.ts'
 import { buildEvents, computePolicyStatus, type RolloutEvent, type Status } from './report.ts'
 import { planRollout, type Rollout } from './rollout.ts'
 

@@ -2,6 +2,15 @@
  * The lifecycle of a reboot lock: the machine is drained, reboots, and is uncordoned when it is healthy. Each step is
  * recorded on the Machine, so any controller can continue or undo it. Pure.
  */
+
+import {
+  AWAITED_PODS,
+  DRAINED_OWNERS,
+  POSTPONED_ANNOTATION,
+  REBOOT_BLOCKED,
+  REBOOT_LOCK_ANNOTATION,
+  UPDATE_UNDO,
+} from '../../crds/keys/machines.ts'
 import { DRAINED, drainTaint, isDraining, withDrain, withoutDrain } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
@@ -9,16 +18,9 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import { hasActiveRequest, hasFailedRequest } from '../../lib/domain/machines/drain-request.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { needsReboot, type Phase } from '../../lib/domain/update/members.ts'
-import { AWAITED_PODS, type Grant, holderOf, REBOOT_BLOCKED } from '../../lib/domain/update/reboot-locks.ts'
+import { type Grant, holderOf } from '../../lib/domain/update/reboot-locks.ts'
 import { REBOOTING_PHASES } from '../../lib/domain/update/rebooting.ts'
-import { awaitedPods, awaitedPodsPatch, DRAINED_OWNERS, drainedOwners, type ListPods } from './drained-pods.ts'
-
-/** Machine annotation: when its reboot lock began. */
-export const REBOOT_LOCK_ANNOTATION = 'flotilla.dev/update-turn'
-/** Machine annotation: what to undo afterward, `cordon` or `drain`. Absent if the machine was already draining. */
-export const UNDO_ANNOTATION = 'flotilla.dev/update-undo'
-/** Machine annotation: its lock was revoked, and it gets no other before this time. */
-export const POSTPONED_ANNOTATION = 'flotilla.dev/update-postponed'
+import { awaitedPods, awaitedPodsPatch, drainedOwners, type ListPods } from './drained-pods.ts'
 
 /** A machine that does not reboot within this time loses its lock. */
 export const REBOOT_DEADLINE_MS = 15 * 60_000
@@ -161,7 +163,7 @@ export function beginLock(
   const taints = withDrain(machine)
   // No pod can return to a machine that a user cordoned.
   const owners = isCordoned ? undefined : drainedOwners(machine, listPods)
-  const drained = { [UNDO_ANNOTATION]: undo, ...(owners && { [DRAINED_OWNERS]: owners }) }
+  const drained = { [UPDATE_UNDO]: undo, ...(owners && { [DRAINED_OWNERS]: owners }) }
   return { annotations: { ...annotations, ...drained }, spec: { unschedulable: true, taints } }
 }
 
@@ -173,10 +175,10 @@ export function followDrainedPods(
 ): MachinePatch | undefined {
   const annotations = awaitedPodsPatch(machine, listPods)
   if (annotations) return { annotations, spec: {} }
-  const { [AWAITED_PODS]: awaited, [UNDO_ANNOTATION]: undo } = machine.metadata.annotations ?? {}
+  const { [AWAITED_PODS]: awaited, [UPDATE_UNDO]: undo } = machine.metadata.annotations ?? {}
   const isRebooted = machine.status?.bootID !== grant.bootID && isMachineReady(machine)
   return awaited && undo && isRebooted
-    ? { annotations: { [UNDO_ANNOTATION]: null }, spec: undoDrain(machine, undo) }
+    ? { annotations: { [UPDATE_UNDO]: null }, spec: undoDrain(machine, undo) }
     : undefined
 }
 
@@ -191,9 +193,9 @@ function undoDrain(machine: Readonly<Machine>, undo: string): MachinePatch['spec
 
 /** Undoes `begin`. Returns undefined if there is nothing to undo. */
 export function restoreMachine(machine: Readonly<Machine>): MachinePatch | undefined {
-  const { [REBOOT_LOCK_ANNOTATION]: lockStart, [UNDO_ANNOTATION]: undo } = machine.metadata.annotations ?? {}
+  const { [REBOOT_LOCK_ANNOTATION]: lockStart, [UPDATE_UNDO]: undo } = machine.metadata.annotations ?? {}
   if (lockStart === undefined) return undefined
-  const keys = [REBOOT_LOCK_ANNOTATION, UNDO_ANNOTATION, POSTPONED_ANNOTATION, DRAINED_OWNERS, AWAITED_PODS]
+  const keys = [REBOOT_LOCK_ANNOTATION, UPDATE_UNDO, POSTPONED_ANNOTATION, DRAINED_OWNERS, AWAITED_PODS]
   const annotations = Object.fromEntries(keys.map((key) => [key, null]))
   return { annotations, spec: undo === undefined ? {} : undoDrain(machine, undo) }
 }

@@ -1,4 +1,6 @@
 /** Builds the status and the Events of a policy. Pure. */
+
+import { REBOOT_BLOCKED } from '../../crds/keys/machines.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
@@ -6,7 +8,6 @@ import { findCondition, type NewCondition, setCondition } from '../../lib/contro
 import type { EventDetails } from '../../lib/controller/events.ts'
 import { isMachineReady } from '../../lib/domain/machines/state.ts'
 import { hasPendingRebootRequest, isAhead, releaseName } from '../../lib/domain/update/members.ts'
-import { REBOOT_BLOCKED } from '../../lib/domain/update/reboot-locks.ts'
 import { CHANNEL_READY, releaseOf } from '../../lib/domain/update/release.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import { abbreviateList } from '../../lib/util/text.ts'

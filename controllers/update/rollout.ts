@@ -1,6 +1,7 @@
 /** Plans one policy: which machines keep, lose or get a reboot lock, and the writes to each. Pure. */
 
 import { createHash } from 'node:crypto'
+import { REBOOT_LOCK_ANNOTATION } from '../../crds/keys/machines.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
@@ -25,14 +26,7 @@ import { decideDirection, type Failure, type RolloutDirection } from './directio
 import type { ListPods } from './drained-pods.ts'
 import { type PolicyLimits, resolveLimits } from './limits.ts'
 import type { Change } from './machine-change.ts'
-import {
-  type Desired,
-  evaluateLock,
-  isLockReleasable,
-  isPostponed,
-  REBOOT_LOCK_ANNOTATION,
-  type RebootLockState,
-} from './reboot-lock.ts'
+import { type Desired, evaluateLock, isLockReleasable, isPostponed, type RebootLockState } from './reboot-lock.ts'
 import { type Candidate, getUpdateForLock, resolveTarget, type UpdateTarget } from './target.ts'
 
 export interface Rollout {

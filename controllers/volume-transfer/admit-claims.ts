@@ -1,13 +1,9 @@
 /** Completes a group of claim transfers, checks whether it can succeed, and starts it. Pure. */
 
+import { SOLE_REQUEST, TRANSFER_FINALIZER } from '../../crds/keys/volumes.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { directoryMachine, usedBytes } from '../../crds/machine/volume-directories.ts'
-import {
-  createsMissingClaim,
-  SOLE_REQUEST,
-  type TransferStatus,
-  transferOperation,
-} from '../../crds/machine/volume-transfer.ts'
+import { createsMissingClaim, type TransferStatus, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { isDiskAbsent } from '../../lib/domain/data-copies/copies.ts'
 import { findUnmountedData } from '../../lib/domain/workloads/container-files.ts'
 import { isActive } from '../../lib/domain/workloads/pod-state.ts'
@@ -28,7 +24,7 @@ import {
   type Transfer,
 } from './observed.ts'
 import { placeGroup } from './replicas.ts'
-import { FINALIZER, fail, report, type Step, WAIT } from './steps.ts'
+import { fail, report, type Step, WAIT } from './steps.ts'
 
 /** How long a group waits for its next member. */
 const GROUP_TIMEOUT_MS = 30_000
@@ -47,7 +43,7 @@ export function admitClaim(transfer: Transfer, observed: Observed): Step {
   const absent = findAbsentClaims(transfer, observed).join(', ')
   if (absent && waitedMs > GROUP_TIMEOUT_MS)
     return fail(transfer, `its group has no transfer of ${absent}; create all transfers of a group together`)
-  if (absent || members.some(({ metadata }) => !metadata.finalizers?.includes(FINALIZER))) return WAIT
+  if (absent || members.some(({ metadata }) => !metadata.finalizers?.includes(TRANSFER_FINALIZER))) return WAIT
 
   const isRequestComplete = members.some(({ metadata, spec }) => spec.group || metadata.annotations?.[SOLE_REQUEST])
   return admitMembers(members, !isRequestComplete && waitedMs < SIBLING_TIMEOUT_MS, observed)

@@ -1,8 +1,8 @@
 /** Carries out the steps of VolumeTransfers. */
 
 import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { DATA_REPLACED_AT, HELD_BY } from '../../crds/keys/volumes.ts'
 import { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
-import { DATA_REPLACED_AT, HELD_BY } from '../../crds/machine/volume-directories.ts'
 import {
   isFinished,
   type TransferStatus,

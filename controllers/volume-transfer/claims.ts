@@ -1,6 +1,8 @@
 /** Plans the phases of a group of claim transfers. Pure. */
+
+import { NEWER_COPY } from '../../crds/keys/volumes.ts'
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
-import { heldBy, NEWER_COPY, supersededBy } from '../../crds/machine/volume-directories.ts'
+import { heldBy, supersededBy } from '../../crds/machine/volume-directories.ts'
 import {
   createsMissingClaim,
   isAwaitingMachine,

@@ -1,13 +1,14 @@
 /** Plans what follows a transfer: undoing a failed one, and deleting the object. Pure. */
 
+import { SUPERSEDED_BY_TRANSFER, TRANSFER_FINALIZER } from '../../crds/keys/volumes.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import { directoryMachine, heldBy } from '../../crds/machine/volume-directories.ts'
-import { isFinished, newVolumeName, SUPERSEDED_BY, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { isFinished, newVolumeName, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { findLaterAttempt, isOpenFailure } from '../../lib/domain/data-copies/failed-transfers.ts'
 import { homeOfUnit } from '../../lib/domain/data-copies/movable.ts'
 import { findTransfer, keptVolume, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
-import { endHold, FINALIZER, patch, report, type Step, WAIT } from './steps.ts'
+import { endHold, patch, report, type Step, WAIT } from './steps.ts'
 import { recreatePods } from './stop-pods.ts'
 import { endClaimHold } from './switchover.ts'
 import { hasReplacedState, resumeUnits } from './units.ts'
@@ -52,7 +53,8 @@ function trackReplacedData(transfer: Transfer, observed: Observed): Step | undef
 function markSuperseded(transfer: Transfer, { transfers }: Observed): Step | undefined {
   const later = isOpenFailure(transfer) ? findLaterAttempt(transfer, transfers) : undefined
   return (
-    later && patch(VolumeTransfer, transfer, { metadata: { annotations: { [SUPERSEDED_BY]: later.metadata.name } } })
+    later &&
+    patch(VolumeTransfer, transfer, { metadata: { annotations: { [SUPERSEDED_BY_TRANSFER]: later.metadata.name } } })
   )
 }
 
@@ -63,8 +65,10 @@ function removeObject(transfer: Transfer, observed: Observed): Step | undefined 
   if (members.some((uid) => isInProgress(uid, observed))) return WAIT
   // The finalizer stays while replaced data exists, so that a request to discard it cannot be lost.
   if (hasReplacedData && !deletionTimestamp) return undefined
-  if (finalizers.includes(FINALIZER))
-    return patch(VolumeTransfer, transfer, { metadata: { finalizers: finalizers.filter((one) => one !== FINALIZER) } })
+  if (finalizers.includes(TRANSFER_FINALIZER))
+    return patch(VolumeTransfer, transfer, {
+      metadata: { finalizers: finalizers.filter((one) => one !== TRANSFER_FINALIZER) },
+    })
   const isExpired = !deletionTimestamp && phaseAgeMs(transfer, observed) > OBJECT_RETENTION_MS
   return isExpired ? { do: 'delete', kind: VolumeTransfer, object: transfer } : undefined
 }
@@ -79,5 +83,5 @@ export function endOrphanedHold(kind: Kind, object: ApiObject, observed: Observe
   const holder = heldBy(object)
   if (holder === undefined) return undefined
   const transfer = findTransfer(holder, observed)
-  return transfer?.metadata.finalizers?.includes(FINALIZER) ? undefined : endHold(kind, object)
+  return transfer?.metadata.finalizers?.includes(TRANSFER_FINALIZER) ? undefined : endHold(kind, object)
 }

@@ -2,12 +2,12 @@
 
 import { findReceiverName, isBackupOf } from '../../crds/backup/replica-backups.ts'
 import { completedBackups, sourceKey } from '../../crds/backup/volume-backup.ts'
+import { SEPARATION } from '../../crds/keys/volumes.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { findSetMember } from '../../lib/domain/backups/backup-set.ts'
 import { findApplication } from './application.ts'
 import { findContemporaries, findKeptVolume, findRevertedVolume } from './kept-volumes.ts'
-import { SEPARATION } from './member-transfers.ts'
 import {
   boundVolume,
   type Companion,

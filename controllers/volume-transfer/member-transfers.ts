@@ -1,6 +1,7 @@
 /** The transfers that the fleet requests by itself for a declared replica. Pure. */
 import { createHash } from 'node:crypto'
 import { backupNamePrefix } from '../../crds/backup/volume-backup.ts'
+import { SOLE_REQUEST } from '../../crds/keys/volumes.ts'
 import {
   type ClaimOwner,
   findMembership,
@@ -8,7 +9,7 @@ import {
   type Membership,
   memberClaimName,
 } from '../../crds/kubernetes/replicated-claims.ts'
-import { isFinished, SOLE_REQUEST, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { boundVolume, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 
 export interface TransferRequest {
@@ -17,8 +18,6 @@ export interface TransferRequest {
   readonly delete?: Transfer
 }
 
-/** Marks a move that `separation.ts` has requested. */
-export const SEPARATION = 'flotilla.dev/separation'
 const RETRY_AFTER_MS = 300_000
 
 export function listClaimNames(member: Membership): string[] {

@@ -5,8 +5,8 @@
  */
 import { createHash } from 'node:crypto'
 import { backupNamePrefix } from '../../crds/backup/volume-backup.ts'
+import { REQUESTED_BY } from '../../crds/keys/volumes.ts'
 import { transferOperation, transferTarget, wasUnnecessary } from '../../crds/machine/volume-transfer.ts'
-import { REQUESTED_BY } from '../../lib/domain/machines/drain-request.ts'
 import { findApplication } from './application.ts'
 import type { Refusal } from './choose-machine.ts'
 import { listCompanions } from './companions.ts'

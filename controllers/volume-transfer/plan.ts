@@ -4,6 +4,8 @@
  * The leader of a group decides for all members, and the others copy its phase. Whether the group switches or fails is
  * therefore one conditional write, which neither a restart nor a stale cache can split.
  */
+
+import { TRANSFER_FINALIZER } from '../../crds/keys/volumes.ts'
 import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { admitClaim, buildFirstStatus } from './admit-claims.ts'
 import { admitUnit } from './admit-unit.ts'
@@ -11,7 +13,7 @@ import { planClaims } from './claims.ts'
 import { cleanUp } from './clean-up.ts'
 import { findMemberUids, findTransfer, type Observed, type Transfer } from './observed.ts'
 import { reportRecovery, withBaseline } from './recovery.ts'
-import { FINALIZER, fail, patch, report, type Step, WAIT } from './steps.ts'
+import { fail, patch, report, type Step, WAIT } from './steps.ts'
 import { reportSwitched } from './switchover.ts'
 import { planUnit } from './units.ts'
 
@@ -19,8 +21,8 @@ import { planUnit } from './units.ts'
 export function plan(transfer: Transfer, observed: Observed): Step | undefined {
   if (isFinished(transfer)) return planFinished(transfer, observed)
   const { uid, finalizers = [], deletionTimestamp } = transfer.metadata
-  if (!deletionTimestamp && !finalizers.includes(FINALIZER))
-    return patch(VolumeTransfer, transfer, { metadata: { finalizers: [...finalizers, FINALIZER] } })
+  if (!deletionTimestamp && !finalizers.includes(TRANSFER_FINALIZER))
+    return patch(VolumeTransfer, transfer, { metadata: { finalizers: [...finalizers, TRANSFER_FINALIZER] } })
 
   const memberUids = findMemberUids(transfer, observed)
   const admit = transfer.spec.unitName ? admitUnit : admitClaim

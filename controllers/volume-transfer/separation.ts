@@ -2,6 +2,8 @@
  * Moves a declared replica that cannot start because its volume is beside another member, as after a restore with too
  * few ready machines. Pure. Only a member without a machine is moved, so the database loses no running member.
  */
+
+import { SEPARATION } from '../../crds/keys/volumes.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { findReplicaMembership, type Membership, memberPodName } from '../../crds/kubernetes/replicated-claims.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
@@ -13,7 +15,6 @@ import {
   findRunningTransfer,
   listClaimNames,
   planRetry,
-  SEPARATION,
   type TransferRequest,
 } from './member-transfers.ts'
 import { boundVolume, isLost, type Observed, type Transfer } from './observed.ts'

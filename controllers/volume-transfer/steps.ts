@@ -1,7 +1,8 @@
 /** The steps that a plan can return. Each is a write, which triggers the next plan. */
+
+import { HELD_BY } from '../../crds/keys/volumes.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
-import { HELD_BY } from '../../crds/machine/volume-directories.ts'
 import type { TransferStatus } from '../../crds/machine/volume-transfer.ts'
 import type { Transfer } from './observed.ts'
 
@@ -21,7 +22,6 @@ interface Patch {
   readonly spec?: object
 }
 
-export const FINALIZER = 'flotilla.dev/volume-transfer'
 /** Waits for a change or a deadline. */
 export const WAIT: Step = { do: 'wait' }
 

@@ -3,20 +3,18 @@
  * claim has been rebound, so no pod starts on a mix of them.
  */
 
-import { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import {
   DATA_REPLACED_AT,
   HELD_BY,
-  heldBy,
-  REPLACED_BY,
-  REPLACED_VOLUME,
-} from '../../crds/machine/volume-directories.ts'
-import {
   KEEP_UNTIL,
   PREVIOUS_RECLAIM_POLICY,
+  REPLACED_BY,
+  REPLACED_VOLUME,
   SWITCHED_TOGETHER,
-  transferOperation,
-} from '../../crds/machine/volume-transfer.ts'
+} from '../../crds/keys/volumes.ts'
+import { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
+import { heldBy } from '../../crds/machine/volume-directories.ts'
+import { transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { UNDO_PERIOD_MS } from '../../lib/domain/data-copies/deleted-claims.ts'
 import { describeSecondWriter, findUnfencedCopy } from '../../lib/domain/data-copies/second-writer.ts'
 import { firstResult } from '../../lib/util/first-result.ts'

@@ -2,6 +2,8 @@
  * The backup of one replica is valid for all members of its StatefulSet. It records this among the annotations of its
  * claim, which the agents of every release store in the repository. Imports no schemas, so that the console can use it.
  */
+
+import { REPLICA_ORDINALS, REPLICA_SERIES } from '../keys/backups.ts'
 import { type BackupSource, sourceKey } from './source-key.ts'
 
 /** The fields of a VolumeBackup that identify the sources it covers. */
@@ -15,11 +17,6 @@ interface BackupStatus {
   readonly claim?: { readonly annotations?: Readonly<Record<string, string>> | undefined } | undefined
   readonly setMembers?: readonly string[] | undefined
 }
-
-/** Identifies the members' common data, as `status.series` does for one claim. */
-export const REPLICA_SERIES = 'flotilla.dev/replica-series'
-/** The ordinals of the members, separated by commas. */
-export const REPLICA_ORDINALS = 'flotilla.dev/replica-ordinals'
 
 export function replicaSeries({ status }: Backup): string | undefined {
   return status?.claim?.annotations?.[REPLICA_SERIES]

@@ -1,5 +1,6 @@
 import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
+import { IMPORTED_SNAPSHOT } from '../keys/backups.ts'
 import { type ApiObject, defineKind, type Metadata, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
 import { isBackupOf, templateKey } from './replica-backups.ts'
@@ -7,8 +8,6 @@ import { type BackupSource, backupNamePrefix, sourceKey } from './source-key.ts'
 
 /** Units have no namespace, so their backups are listed in one that tenants cannot access. */
 export const UNIT_BACKUP_NAMESPACE = 'kube-system'
-/** Marks a VolumeBackup that describes an existing snapshot, instead of requesting one. */
-export const IMPORTED = 'flotilla.dev/imported-snapshot'
 
 export const ClaimTemplate = z.strictObject({
   storage: z.string().describe('Requested size.'),
@@ -121,7 +120,7 @@ function checkSource({ metadata, spec }: ApiObject, previous: ApiObject | undefi
   const isInSystemNamespace = metadata.namespace === UNIT_BACKUP_NAMESPACE
   if (source.kind === 'Unit' && !isInSystemNamespace)
     return invalid(`the backup of a Unit must be in the namespace ${UNIT_BACKUP_NAMESPACE}`)
-  const canBeMirror = isInSystemNamespace && source.kind !== 'Unit' && metadata.annotations?.[IMPORTED]
+  const canBeMirror = isInSystemNamespace && source.kind !== 'Unit' && metadata.annotations?.[IMPORTED_SNAPSHOT]
   if (source.namespace !== undefined && !canBeMirror)
     return invalid("namespace is set only by the controller; create the VolumeBackup in the claim's namespace")
   return []

@@ -6,8 +6,6 @@ import { checkSubdomain } from '../kubernetes/shared/names.ts'
 
 /** The namespace of `spec.secretRef`. */
 export const DNS_SECRET_NAMESPACE = 'kube-system'
-/** Delays a deletion for one attempt to remove the fleet's TXT records. The A records stay. */
-export const RELEASE_FINALIZER = 'flotilla.dev/release-dns-name'
 
 /** A reboot waits for one TTL, which must fit into the deadline of its lock. */
 export const MAX_TTL_SECONDS = 600

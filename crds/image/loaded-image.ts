@@ -6,8 +6,6 @@ import { isTaggedReference } from './reference.ts'
 
 /** The subresource from which a machine copies the image. */
 export const IMAGE_ARCHIVE = 'archive'
-/** Machine annotation: the names of the LoadedImages that it is asked to copy, separated by commas. */
-export const WANTED_IMAGES = 'flotilla.dev/wanted-images'
 export const DEFAULT_COPIES = 3
 /** The label in an image's configuration that names the only namespace whose pods may run it. The server sets it. */
 export const IMAGE_OWNER_LABEL = 'dev.flotilla.image-owner'

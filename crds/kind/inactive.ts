@@ -1,7 +1,7 @@
 /** Policies that an earlier release stored but ignored are marked inactive by the upgrade that starts to enforce them. */
-import type { Metadata } from './kind.ts'
 
-export const INACTIVE = 'flotilla.dev/inactive'
+import { INACTIVE } from '../keys/server.ts'
+import type { Metadata } from './kind.ts'
 
 export function isInactive({ annotations }: Pick<Metadata, 'annotations'>): boolean {
   return annotations?.[INACTIVE] === 'true'

@@ -1,5 +1,6 @@
 /** Machines use certificate signing requests to join and to renew their certificates. */
 import * as z from 'zod'
+import { MACHINE_SIGNER } from '../keys/access.ts'
 import { humanDuration } from '../kind/age.ts'
 import type { ApiObject, Column, ObjectOf, Subresource, Violation } from '../kind/kind.ts'
 import { isRecord, recordAt, recordsAt } from '../kind/record.ts'
@@ -45,7 +46,7 @@ export const CertificateSigningRequest = defineBuiltIn({
   fields: {
     spec: z.strictObject({
       request: z.string().default('').describe('Base64-encoded PKCS #10 request in PEM format.'),
-      signerName: z.string().default('').describe('Requested signer, such as flotilla.dev/machine.'),
+      signerName: z.string().default('').describe(`Requested signer, such as ${MACHINE_SIGNER}.`),
       expirationSeconds: z.int().optional().describe('Requested lifetime of the certificate.'),
       usages: atomicList(z.string()).optional().describe('Requested key usages.'),
       username: z

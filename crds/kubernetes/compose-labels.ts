@@ -1,16 +1,10 @@
 /** Marks the objects that were generated from a Compose project. */
+import { ONE_OFF_LABEL } from '../keys/compose.ts'
 
-export const PROJECT_LABEL = 'flotilla.dev/compose-project'
-/** On the pod of a `compose run`. */
-export const ONE_OFF_LABEL = 'flotilla.dev/compose-one-off'
 /** On the pods and objects of one service. Its value is the service's name as the file spells it. */
 export const SERVICE_LABEL = 'app.kubernetes.io/name'
 export const MANAGED_BY_LABEL = 'app.kubernetes.io/managed-by'
 export const MANAGED_BY = 'flotilla-compose'
-/** An annotation of pods, which tells a service's current ones from its earlier ones. */
-export const CONFIG_HASH = 'flotilla.dev/compose-config-hash'
-/** On a pod template: how often `--force-recreate` has replaced its pods. The hash does not cover it. */
-export const RECREATION = 'flotilla.dev/compose-recreation'
 /** Exists in every fleet and is empty, so it stands in for a namespace that must not be created before the checks. */
 export const STAND_IN_NAMESPACE = 'kube-public'
 
@@ -20,8 +14,6 @@ interface LabeledObject {
 
 /** The Secret with the revision that `flotilla compose rollback` restores. */
 export const HISTORY_SECRET = 'flotilla-compose-history'
-/** On that Secret: the comma-separated images of the revision, which the server keeps. */
-export const ROLLBACK_IMAGES = 'flotilla.dev/compose-rollback-images'
 
 export function isComposeObject({ metadata }: LabeledObject): boolean {
   return metadata.labels?.[MANAGED_BY_LABEL] === MANAGED_BY

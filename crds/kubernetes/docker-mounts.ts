@@ -1,6 +1,6 @@
 /** The values of the annotations TMPFS and FILE_OWNERS. Both are JSON objects whose keys are paths in the container. */
-import * as z from 'zod'
-import { type Annotated, FILE_OWNERS, TMPFS } from './docker-annotations.ts'
+import type { Annotated } from '../keys/json/key.ts'
+import { FileOwnersJson, TmpfsJson } from '../keys/json/workloads.ts'
 
 export interface FileAccess {
   readonly uid: number
@@ -37,35 +37,31 @@ function isFileAccess(text: string): boolean {
   return isOwnerId(uid) && isOwnerId(gid) && /^[0-7]{3}$/.test(rest.join(':'))
 }
 
-const TextByPath = z.record(z.string().startsWith('/'), z.string())
-
 /** Undefined for an invalid value. The agent checks too, because an older server stores anything. */
-function parseEntries(json: string, isValid: (text: string) => boolean): [path: string, text: string][] | undefined {
-  try {
-    const entries = Object.entries(TextByPath.parse(JSON.parse(json)))
-    return entries.every(([, text]) => isValid(text)) ? entries : undefined
-  } catch {
-    return undefined
-  }
+function listValidEntries(
+  byPath: Readonly<Record<string, string>> | undefined,
+  isValid: (text: string) => boolean,
+): [path: string, text: string][] | undefined {
+  return byPath && Object.values(byPath).every(isValid) ? Object.entries(byPath) : undefined
 }
 
 export function checkTmpfs(value: string): string | undefined {
-  if (parseEntries(value, areTmpfsOptions)) return undefined
+  if (listValidEntries(TmpfsJson.parse(value), areTmpfsOptions)) return undefined
   return 'must be a JSON object of paths and tmpfs options, such as {"/run":"size=1m,mode=755"}'
 }
 
 export function checkFileOwners(value: string): string | undefined {
-  if (parseEntries(value, isFileAccess)) return undefined
+  if (listValidEntries(FileOwnersJson.parse(value), isFileAccess)) return undefined
   return 'must be a JSON object of paths and UID:GID:MODE without special bits, such as {"/etc/key":"999:999:600"}'
 }
 
-export function readTmpfsOptions({ metadata }: Annotated): Map<string, string> {
-  return new Map(parseEntries(metadata?.annotations?.[TMPFS] ?? '{}', areTmpfsOptions))
+export function readTmpfsOptions(pod: Annotated): Map<string, string> {
+  return new Map(listValidEntries(TmpfsJson.read(pod), areTmpfsOptions))
 }
 
-export function readFileOwners({ metadata }: Annotated): Map<string, FileAccess> {
+export function readFileOwners(pod: Annotated): Map<string, FileAccess> {
   const owners = new Map<string, FileAccess>()
-  for (const [path, text] of parseEntries(metadata?.annotations?.[FILE_OWNERS] ?? '{}', isFileAccess) ?? []) {
+  for (const [path, text] of listValidEntries(FileOwnersJson.read(pod), isFileAccess) ?? []) {
     const [uid, gid, mode = ''] = text.split(':')
     owners.set(path, { uid: Number(uid), gid: Number(gid), mode: Number.parseInt(mode, 8) })
   }

@@ -2,15 +2,14 @@
  * The annotations with which a StatefulSet declares that its members replicate one data set, and the names of the members'
  * claims. Without the declaration, the claims may be shards. Pure.
  */
+
+import { CLAIMS_ANNOTATION, PRIMARY_ANNOTATION } from '../keys/backups.ts'
 import type { ApiObject, Metadata, Violation } from '../kind/kind.ts'
 import { recordsAt } from '../kind/record.ts'
 import { type LabelSelector, matchesLabels, parseRequirements, SelectorError } from './selector-syntax.ts'
 import { optionalOneOf } from './shared/violations.ts'
 
-export const CLAIMS_ANNOTATION = 'flotilla.dev/claims'
 const REPLICAS = 'replicas'
-/** A label selector for the primary's pod. */
-export const PRIMARY_ANNOTATION = 'flotilla.dev/primary'
 
 /** The values that Patroni, Spilo and common Redis charts give to a label such as `role`. */
 const PRIMARY_ROLES = ['master', 'primary', 'leader']

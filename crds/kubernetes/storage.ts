@@ -1,11 +1,11 @@
 /** PersistentVolume and PersistentVolumeClaim. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
+import { REPLACED_VOLUME } from '../keys/volumes.ts'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.ts'
 import { LabelSelector, ObjectMeta, Quantity, StringMap } from '../kind/metadata.ts'
 import { quantityNumber } from '../kind/quantity.ts'
 import { recordAt } from '../kind/record.ts'
-import { REPLACED_VOLUME } from '../machine/volume-directories.ts'
 import { NodeSelector } from './pod/placement.ts'
 import { checkClaimFields, checkVolumeFields } from './rules/storage.ts'
 import { defineBuiltIn, setDefaults } from './shared/built-in.ts'

@@ -11,6 +11,3 @@ export const REVISION_HASH = 'controller-revision-hash'
 export function isRestrictedNodeLabel(key: string): boolean {
   return `.${key}`.includes('.node-restriction.kubernetes.io/')
 }
-
-/** On a Compose service's workload: the comma-separated UIDs of exited pods whose replicas are to start again. */
-export const START_EXITED = 'flotilla.dev/start-exited'

@@ -3,19 +3,12 @@
  * server's support for `kubectl drain`.
  */
 
+import { DRAIN_TAINT } from '../keys/machines.ts'
 import type { Unit } from '../unit/unit.ts'
 import { isBoundByOwner, isParent } from '../unit/unit-set.ts'
 import { readXFleet } from '../unit/x-fleet.ts'
 import type { Machine } from './machine.ts'
 
-/** NoSchedule taint that requests the drain of a cordoned Machine. Its value is the number of units to move at once. */
-export const DRAIN_TAINT = 'flotilla.dev/drain'
-/** Unit annotation, set for `kubectl drain`: the machine to move the unit off. */
-export const EVICT_FROM_ANNOTATION = 'flotilla.dev/evict-from'
-/** Unit annotation: the machine that the unit was moved off, until it is available elsewhere. */
-export const MOVED_FROM = 'flotilla.dev/moved-from'
-/** Unit annotation, beside `MOVED_FROM`: the unit was not ready before its move, so the drain does not wait for that. */
-export const MOVED_UNREADY = 'flotilla.dev/moved-unready'
 /** Machine condition: True when no movable units remain. */
 export const DRAINED = 'Drained'
 /** Its reason when the workloads have left, but DNS caches may still hold the machine's address. */

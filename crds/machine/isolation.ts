@@ -4,9 +4,6 @@
  */
 import type { Isolation, PeerLink } from './isolation-fields.ts'
 
-/** Machine annotation. If it equals `failedAt`, that failure causes no hold-back, and the count is cleared. */
-export const REPAIRED_ANNOTATION = 'flotilla.dev/repaired'
-
 /** Each machine probes this many others, so that the cost of probing does not grow with the fleet. */
 export const PROBED_PEERS = 3
 

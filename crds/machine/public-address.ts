@@ -1,9 +1,8 @@
 /** The address at which clients reach a machine's Ingress proxy. Pure. */
+
+import { PUBLIC_ADDRESS } from '../keys/ingress.ts'
 import type { ApiObject, Violation } from '../kind/kind.ts'
 import { parseAddress } from '../subnet/ipv4-range.ts'
-
-/** The IPv4 address to publish for a machine that is behind NAT, or that joined over a private network. */
-export const PUBLIC_ADDRESS = 'flotilla.dev/public-address'
 
 interface AddressFields extends Pick<ApiObject, 'metadata'> {
   readonly status?: { readonly addresses?: readonly { type: string; address: string }[] | undefined } | undefined

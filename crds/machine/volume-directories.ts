@@ -1,38 +1,18 @@
 /** Volumes that Flotilla provisions: directories on the machine where their first pod runs. */
 import { isDeepStrictEqual } from 'node:util'
+import {
+  DIRECTORY_MACHINE,
+  DIRECTORY_PROVISIONER,
+  DIRECTORY_STATE,
+  HELD_BY,
+  RESTORED_FROM,
+  SUPERSEDED_BY,
+  USED_BYTES,
+} from '../keys/volumes.ts'
 import type { Metadata } from '../kind/kind.ts'
 
-/** The provisioner's name in StorageClasses, claims and volumes. */
-export const DIRECTORY_PROVISIONER = 'flotilla.dev/folders'
 /** Claim annotation: the provisioner that is responsible for it. */
 export const PROVISIONER_ANNOTATION = 'volume.kubernetes.io/storage-provisioner'
-/** Volume annotation: the machine that stores the directory. */
-export const DIRECTORY_MACHINE = 'flotilla.dev/folder-on'
-/** Volume annotation: a `DirectoryState`. The controller sets `Pending`, the agent all others. Release 0.1.0 sets none. */
-export const DIRECTORY_STATE = 'flotilla.dev/directory'
-/** Volume annotation: the UID of the namespace in which it was last bound. A later one may have the same name. */
-export const NAMESPACE_UID = 'flotilla.dev/namespace-uid'
-/** Volume annotation: the disk usage that the agent has measured. The binder copies it to the claim. */
-export const USED_BYTES = 'flotilla.dev/used-bytes'
-/** Volume annotation: the uid of the VolumeTransfer that is replacing it. No container may start to use the volume. */
-export const HELD_BY = 'flotilla.dev/held-by'
-/** Volume annotation: the volume that has replaced it. */
-export const REPLACED_BY = 'flotilla.dev/replaced-by'
-/** Claim annotation: its previous volume. A write that sets it may change the otherwise immutable `volumeName`. */
-export const REPLACED_VOLUME = 'flotilla.dev/replaced-volume'
-/** Claim annotation: the time of its latest restore, import, revert or reset. It outlasts the VolumeTransfer. */
-export const DATA_REPLACED_AT = 'flotilla.dev/data-replaced-at'
-/** Claim annotation: comma-separated claims of its namespace. It is provisioned beside the first that has a volume. */
-export const SAME_MACHINE_AS = 'flotilla.dev/same-machine-as'
-/** Volume annotation, `REVISION@TIME`: the server was restored at that time, from a backup of that store revision. */
-export const RESTORED_FROM = 'flotilla.dev/restored-from'
-/** Volume annotation, `VOLUME@MACHINE`: the volume that replaced it after that backup was taken. */
-export const SUPERSEDED_BY = 'flotilla.dev/superseded-by'
-/**
- * Annotation of a restored volume or an unbound claim: a copy of the claim that was in use after that backup was taken.
- * Pods wait for a decision on it.
- */
-export const NEWER_COPY = 'flotilla.dev/newer-copy'
 
 export interface Successor {
   readonly name: string

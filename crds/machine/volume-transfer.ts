@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { type BackupSource, UNIT_BACKUP_NAMESPACE } from '../backup/volume-backup.ts'
 import { FLOTILLA } from '../group.ts'
+import { SWITCHED_TOGETHER } from '../keys/volumes.ts'
 import { type ApiObject, defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { type Condition, Conditions, Quantity, StringMap } from '../kind/metadata.ts'
 
@@ -16,16 +17,6 @@ export const DATA_SOURCES = ['backupName', 'revertTransferName', 'copyName', 'im
 export const TRANSFER_VERSION = 4
 /** The first `progress.version` that supports each operation. From 2 on, an agent compares its copies. */
 export const REQUIRED_VERSIONS = { Restore: 0, Move: 2, Revert: 2, Import: 3, Reset: 4 } as const
-/** Volume annotation: the time at which the source of a move is deleted. */
-export const KEEP_UNTIL = 'flotilla.dev/keep-until'
-/** Volume annotation: the reclaim policy that a replaced volume gets back in a revert. */
-export const PREVIOUS_RECLAIM_POLICY = 'flotilla.dev/previous-reclaim-policy'
-/** Volume annotation, `CLAIM=VOLUME,...`: the volumes that were replaced in one switchover, and are reverted together. */
-export const SWITCHED_TOGETHER = 'flotilla.dev/switched-together'
-/** Transfer annotation: its client creates no transfers for the other claims, so the controller adds them at once. */
-export const SOLE_REQUEST = 'flotilla.dev/sole-request'
-/** Transfer annotation: the later attempt because of which a failure is no longer a problem. */
-export const SUPERSEDED_BY = 'flotilla.dev/superseded-by'
 /** The condition that reports whether the application has returned after a transfer has succeeded. */
 export const AVAILABLE = 'Available'
 export type AvailabilityReason =

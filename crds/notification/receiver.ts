@@ -6,8 +6,6 @@ import { defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { Conditions } from '../kind/metadata.ts'
 import { dnsLabel } from '../kubernetes/shared/names.ts'
 
-/** Secrets of this type have no history and cause no Events. */
-export const RECEIVER_SECRET_TYPE = 'flotilla.dev/notification-receiver'
 /** The Secret with the keys `url` and, optionally, `heartbeatUrl`. */
 export const urlSecretOf = (receiver: string) => ({ namespace: 'kube-system', name: `flotilla-receiver-${receiver}` })
 

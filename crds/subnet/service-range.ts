@@ -1,4 +1,6 @@
 /** The Service IP range. It is chosen when a fleet is created, and published on the Service `default/kubernetes`. */
+
+import { SERVICE_CIDR_ANNOTATION } from '../keys/network.ts'
 import {
   addressText,
   contains,
@@ -18,11 +20,8 @@ export interface ServiceRange {
   readonly dnsAddress: string
 }
 
-export const SERVICE_CIDR_ANNOTATION = 'flotilla.dev/service-cidr'
 /** The reason of NetworkReady on a machine that uses a part of the range. The condition stays True. */
 export const SERVICE_RANGE_OVERLAP = 'ServiceRangeOverlap'
-/** `"true"` on a Machine keeps `flotilla status` from reporting its overlap. */
-export const ALLOW_OVERLAP_ANNOTATION = 'flotilla.dev/allow-service-range-overlap'
 
 export const FIRST_NODE_PORT = 30_000
 export const LAST_NODE_PORT = 32_767

@@ -1,11 +1,11 @@
 /** The columns of `kubectl get units`. */
 
+import { INSTANCE_OF } from '../keys/workloads.ts'
 import { age } from '../kind/age.ts'
 import type { ApiObject, Column } from '../kind/kind.ts'
 import type { Condition } from '../kind/metadata.ts'
 import type { UnitSockets } from '../machine/listening-sockets.ts'
 import { ACTIVE, type ActiveReason, findAwaitedTrigger, PROGRESSING, READY, SCHEDULED } from './unit-conditions.ts'
-import { INSTANCE_OF } from './unit-set.ts'
 
 export const UNIT_COLUMNS: readonly Column[] = [
   { name: 'Desired', type: 'string', jsonPath: '.spec.desiredState', description: 'Desired state.' },

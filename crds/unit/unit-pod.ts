@@ -4,8 +4,9 @@
  * machine has released the unit.
  */
 
+import { EVICT_FROM_ANNOTATION } from '../keys/machines.ts'
 import type { ApiObject, Kind, Mirror, Mirrors, StoredObjectReader } from '../kind/kind.ts'
-import { EVICT_FROM_ANNOTATION, findDrainGroups } from '../machine/drain.ts'
+import { findDrainGroups } from '../machine/drain.ts'
 import { Machine } from '../machine/machine.ts'
 import { Unit } from './unit.ts'
 import { isBoundByOwner } from './unit-set.ts'

@@ -1,4 +1,7 @@
 /** A unit set is a Unit that has `replicas` or is Global. Its instances are Units that it owns. */
+
+import { FLOTILLA } from '../group.ts'
+import { INSTANCE_OF } from '../keys/workloads.ts'
 import type { Metadata } from '../kind/kind.ts'
 import { isMirror } from '../machine/mirror.ts'
 import { readXFleet } from './x-fleet.ts'
@@ -12,12 +15,6 @@ interface UnitLike {
   readonly metadata: Readonly<Metadata>
   readonly spec: SpecLike
 }
-
-/**
- * Instance annotation: the name of the parent. It keeps an orphaned instance of a Global unit from becoming a set
- * itself.
- */
-export const INSTANCE_OF = 'flotilla.dev/instance-of'
 
 const memo = new WeakMap<SpecLike, boolean>()
 
@@ -41,7 +38,7 @@ export function parentName(unit: Pick<UnitLike, 'metadata'>): string | undefined
 
 function findParent({ metadata }: Pick<UnitLike, 'metadata'>) {
   return metadata.ownerReferences?.find(
-    ({ controller, kind, apiVersion }) => controller && kind === 'Unit' && apiVersion.startsWith('flotilla.dev/'),
+    ({ controller, kind, apiVersion }) => controller && kind === 'Unit' && apiVersion.startsWith(`${FLOTILLA.group}/`),
   )
 }
 

@@ -6,8 +6,6 @@ import { type ApiObject, defineKind, type ObjectOf, type Violation } from '../ki
 
 /** A fleet has one Upgrade, so two rollouts cannot compete. */
 export const UPGRADE_NAME = 'flotilla'
-/** Keeps a deleted Upgrade, and with it the suspension of reboots, until no host is installing. */
-export const UPGRADE_FINALIZER = 'flotilla.dev/upgrade'
 
 const MAX_DURATION_MS = 365 * 86_400_000
 

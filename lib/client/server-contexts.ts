@@ -4,6 +4,7 @@
  */
 import { createHash } from 'node:crypto'
 import { type Document, parseDocument, visit } from 'yaml'
+import { KUBECONFIG_EXTENSION } from '../../crds/keys/server.ts'
 import { sameJson } from '../encoding/same-json.ts'
 import type { FleetServer, FleetServers } from './client-config.ts'
 import { SERVER_NAME } from './server-addresses.ts'
@@ -51,14 +52,13 @@ export interface SavedServers {
   readonly urls: readonly string[]
 }
 
-const EXTENSION = 'flotilla.dev/fleet'
 /** The settings that the servers' clusters take from the current one. */
 const SHARED_FIELDS = ['certificate-authority', 'certificate-authority-data', 'proxy-url']
 
 /** Undefined if the cluster's address was edited since its last use, because it may now lead to a restored copy. */
 export function readSavedServers(text: string, clusterName: string): SavedServers | undefined {
   // Avoids loading the YAML parser.
-  if (!text.includes(EXTENSION)) return undefined
+  if (!text.includes(KUBECONFIG_EXTENSION)) return undefined
   const clusters = listClusters(parseDocument(text))
   const current = clusters.find(({ name }) => name === clusterName)
   if (current?.marker === undefined || isEdited(current)) return undefined
@@ -179,9 +179,10 @@ class ContextEditor {
     const marker: Marker = { fleetID, addressHash: hashAddress(address), ...(member && { member }) }
     const cluster = listClusters(this.#document).find((each) => each.name === name)
     if (sameJson(cluster?.marker, marker) && cluster?.fields.server === address) return
-    const others = cluster?.fields.extensions?.filter((extension) => extension.name !== EXTENSION) ?? []
+    const others = cluster?.fields.extensions?.filter((extension) => extension.name !== KUBECONFIG_EXTENSION) ?? []
     this.#setField(name, 'server', address)
-    this.#setField(name, 'extensions', this.#document.createNode([...others, { name: EXTENSION, extension: marker }]))
+    const extensions = [...others, { name: KUBECONFIG_EXTENSION, extension: marker }]
+    this.#setField(name, 'extensions', this.#document.createNode(extensions))
   }
 
   #setField(name: string, field: string, value: unknown): void {
@@ -204,7 +205,7 @@ class ContextEditor {
 function listClusters(document: Document): Cluster[] {
   const entries: readonly { name: string; cluster: ClusterFields }[] = document.toJS()?.clusters ?? []
   return entries.map(({ name, cluster: fields }) => {
-    const marker = fields.extensions?.find((extension) => extension.name === EXTENSION)?.extension
+    const marker = fields.extensions?.find((extension) => extension.name === KUBECONFIG_EXTENSION)?.extension
     return { name, fields, marker: (marker ?? undefined) as Marker | undefined }
   })
 }

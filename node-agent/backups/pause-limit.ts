@@ -1,7 +1,7 @@
 /** Chooses the limit of a pause, and explains what to change if a pause does not fit. */
 import { type BackupPolicy, HIGHEST_MAX_PAUSE_SECONDS, pauseLimitSeconds } from '../../crds/backup/backup-policy.ts'
 import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
-import { PRIMARY_ANNOTATION } from '../../crds/kubernetes/replicated-claims.ts'
+import { PRIMARY_ANNOTATION } from '../../crds/keys/backups.ts'
 import { ETCD_DATABASE, findDataFile } from './database-files.ts'
 import { formatMethodPolicies, formatPolicies, type PolicyName } from './policy-names.ts'
 

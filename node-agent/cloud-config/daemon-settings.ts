@@ -3,6 +3,7 @@
  * so their settings determine how the machine joins, its labels, and fleet-wide configuration. Pure.
  */
 import { isIP } from 'node:net'
+import { REBOOT_STRATEGY_LABEL, REBOOT_WINDOW_LABEL, UPDATE_GROUP_LABEL } from '../../crds/keys/machines.ts'
 import { agentSettings, LISTEN_KEYS, startsFlannel } from './agent-settings.ts'
 import { isReplaced, isUnitDisabled, networkIn, REBOOT_UNITS } from './daemon-units.ts'
 import type { Provisioning } from './schema.ts'
@@ -87,7 +88,7 @@ export function readDaemonSettings(config: Provisioning): DaemonSettings {
     interface: isAddress ? undefined : nameOrAddress,
     labels: {
       ...readMetadata(of('fleet', 'metadata') ?? '').labels,
-      ...(group && { [`${PREFIX}/update-group`]: group }),
+      ...(group && { [UPDATE_GROUP_LABEL]: group }),
     },
     reboots: rebootsOf(coreos),
     network: networkOf(config),
@@ -100,8 +101,6 @@ export function readDaemonSettings(config: Provisioning): DaemonSettings {
 /** The update servers of CoreOS and Flatcar speak Omaha, and offer releases of those systems. */
 export const isOmahaUrl = (url: string): boolean => /\/v1\/update\/?$/.test(url)
 
-const PREFIX = 'flotilla.dev'
-
 function rebootsOf({ update = {}, locksmith = {}, units = [] }: CoreOS): RebootSettings | undefined {
   const isOff = units.some((unit) => REBOOT_UNITS.includes(unit.name ?? '') && isUnitDisabled(unit))
   const strategy = update.reboot_strategy ?? (isOff ? 'off' : undefined)
@@ -113,8 +112,8 @@ function rebootsOf({ update = {}, locksmith = {}, units = [] }: CoreOS): RebootS
 /** The strategy `off` keeps the machine from rebooting. The other values are for selectors. */
 export function rebootLabels({ strategy, window }: RebootSettings): Record<string, string> {
   return {
-    ...(strategy && { [`${PREFIX}/reboot-strategy`]: strategy }),
-    ...(window && { [`${PREFIX}/reboot-window`]: `${window.start}_${window.length}`.replaceAll(/[^\w.]+/g, '-') }),
+    ...(strategy && { [REBOOT_STRATEGY_LABEL]: strategy }),
+    ...(window && { [REBOOT_WINDOW_LABEL]: `${window.start}_${window.length}`.replaceAll(/[^\w.]+/g, '-') }),
   }
 }
 

@@ -1,6 +1,7 @@
 /** Builds the DNS records of Services, endpoints and machines, following the Kubernetes DNS specification. Pure. */
 import type { Answer, SrvAnswer, StringAnswer, TxtAnswer } from 'dns-packet'
-import { checkServiceAlias, listAnnotation, SERVICE_ALIASES } from '../../crds/kubernetes/docker-annotations.ts'
+import { SERVICE_ALIASES } from '../../crds/keys/network.ts'
+import { checkServiceAlias, listAnnotation } from '../../crds/kubernetes/docker-annotations.ts'
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import type { NamespaceLabels } from '../../crds/kubernetes/shared-networks.ts'
 import { parseAddress } from '../../crds/subnet/ipv4-range.ts'

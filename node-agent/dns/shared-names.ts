@@ -1,5 +1,6 @@
 /** Finds the names that Compose projects resolve across a shared network. Pure. */
-import { listAnnotation, SERVICE_ALIASES } from '../../crds/kubernetes/docker-annotations.ts'
+import { SERVICE_ALIASES } from '../../crds/keys/network.ts'
+import { listAnnotation } from '../../crds/kubernetes/docker-annotations.ts'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import {
   admits,

@@ -4,6 +4,7 @@
  */
 import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 import type { Logger } from 'pino'
+import { ETCD_V2_ANNOTATION } from '../../crds/keys/access.ts'
 import { Namespace } from '../../crds/kubernetes/index.ts'
 import { contains, parseEnclosingRange, parseRange } from '../../crds/subnet/ipv4-range.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
@@ -15,7 +16,6 @@ import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { Guard } from './forward.ts'
 import { type Address, ETCD_CLIENT_PORT } from './server-settings.ts'
 
-const ETCD_V2_ANNOTATION = 'flotilla.dev/etcd-v2'
 const SYNC_TIMEOUT_MS = 10_000
 
 export interface BridgeOptions {

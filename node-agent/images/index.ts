@@ -5,8 +5,9 @@
 
 import { EventEmitter, setMaxListeners } from 'node:events'
 import type { Readable } from 'node:stream'
-import { LoadedImage, WANTED_IMAGES } from '../../crds/image/loaded-image.ts'
+import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { normalizeReference } from '../../crds/image/reference.ts'
+import { WANTED_IMAGES } from '../../crds/keys/images.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { isApiError } from '../../lib/client/api-error.ts'

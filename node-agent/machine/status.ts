@@ -1,6 +1,7 @@
 /** Computes a Machine's status and the patch that updates it. Pure. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { AUTHORITIES_ANNOTATION } from '../../crds/keys/access.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import type { FailedBackend } from '../../crds/machine/failed-backends.ts'
@@ -8,7 +9,6 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { DISK_CONDITIONS, findDockerFailure } from '../../crds/machine/machine-faults.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
-import { AUTHORITIES_ANNOTATION } from '../../lib/domain/access/ca-rotation.ts'
 import { INGRESS_READY } from '../../lib/domain/ingress/class.ts'
 import { INGRESS_EXCLUDED } from '../../lib/domain/ingress/machines.ts'
 import { NETWORK_READY, PEERS_REACHABLE } from '../../lib/domain/machines/network-isolation.ts'

@@ -2,11 +2,12 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import { APPLIED_BACKEND, BOOT_ANNOTATION, HOST_ADDRESSES, WIREGUARD_SUPPORT } from '../../crds/keys/network.ts'
 import { contains, type Ipv4Range, parseAddress, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
-import { APPLIED_BACKEND_ANNOTATION, formatBackend } from '../../lib/domain/network/backend.ts'
-import { BOOT_ANNOTATION, formatBoot } from '../../lib/domain/network/boot.ts'
+import { formatBackend } from '../../lib/domain/network/backend.ts'
+import { formatBoot } from '../../lib/domain/network/boot.ts'
 import {
   gatewayOf,
   type Lease,
@@ -14,7 +15,7 @@ import {
   readSubnets,
   type SubnetAnalysis,
 } from '../../lib/domain/network/subnet-network.ts'
-import { hasCurrentAgent, SUPPORT_ANNOTATION, SUPPORTED } from '../../lib/domain/network/wireguard.ts'
+import { hasCurrentAgent, SUPPORTED } from '../../lib/domain/network/wireguard.ts'
 import { readBootID, readBootTimeMs, readInitStartTicks } from '../../lib/os/boot.ts'
 import { type Lock, tryLock } from '../../lib/os/socket-lock.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
@@ -43,7 +44,7 @@ import { copyNftToMemory } from './nft.ts'
 import { findDeviceConflict, plan } from './plan.ts'
 import type { ProbeTarget } from './probe/peers.ts'
 import type { NetworkState } from './probe/verdict.ts'
-import { HOST_ADDRESSES_ANNOTATION, type ServiceNetwork } from './service-overlap.ts'
+import type { ServiceNetwork } from './service-overlap.ts'
 import { parseSubnetEnvRange, readSubnetEnv, subnetEnvText, writeSubnetEnv } from './subnet-env.ts'
 import type { Table } from './table.ts'
 import { tearDownNetwork } from './teardown.ts'
@@ -297,10 +298,10 @@ async function joinNetwork(
     report: {
       spec: { ...ends, backend: { type: network.backend.type }, wireguard: wireguard?.published },
       annotations: {
-        [HOST_ADDRESSES_ANNOTATION]: localHosts.join(',') || undefined,
+        [HOST_ADDRESSES]: localHosts.join(',') || undefined,
         [BOOT_ANNOTATION]: formatBoot(lease.subnet, `${readBootID()}/${readInitStartTicks()}`, readBootTimeMs()),
-        [SUPPORT_ANNOTATION]: findMissingTool() ?? SUPPORTED,
-        [APPLIED_BACKEND_ANNOTATION]: formatBackend(network.backend),
+        [WIREGUARD_SUPPORT]: findMissingTool() ?? SUPPORTED,
+        [APPLIED_BACKEND]: formatBackend(network.backend),
       },
       // A restarted agent leaves its last report in place until it has a new one.
       status: isEncrypted && !disconnected ? {} : { wireguard: disconnected && { disconnected: [...disconnected] } },

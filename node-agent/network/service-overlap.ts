@@ -1,12 +1,11 @@
 /** Finds the parts of the Service range that belong to real hosts, which the Service rules must leave alone. Pure. */
+
+import { HOST_ADDRESSES } from '../../crds/keys/network.ts'
 import { contains, parseAddress, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import { isInServiceRange, type ServiceRange } from '../../crds/subnet/service-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import { conflictsWith, type HostNetworks } from '../../lib/os/host-networks.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-
-/** On a machine's lease: its own addresses within the Service range, comma-separated. */
-export const HOST_ADDRESSES_ANNOTATION = 'flotilla.dev/host-addresses'
 
 /** The Service range as it applies to this machine. */
 export interface ServiceNetwork extends ServiceRange {
@@ -58,7 +57,7 @@ function describeOverlap(
 export function machineAddresses(subnets: readonly Readonly<Subnet>[]): string[] {
   return subnets.flatMap(({ metadata, spec }) => [
     ...[spec.publicIP, spec.privateIP].filter((address) => address !== undefined),
-    ...(metadata.annotations?.[HOST_ADDRESSES_ANNOTATION]?.split(',') ?? []),
+    ...(metadata.annotations?.[HOST_ADDRESSES]?.split(',') ?? []),
   ])
 }
 

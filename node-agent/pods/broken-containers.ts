@@ -4,9 +4,10 @@
  * so the container is only uncertain at first, and broken if they last.
  */
 import type { ContainerInfo } from 'dockerode'
+import { LABEL } from '../../crds/keys/containers.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { type EngineContainer, LABEL, NOT_STARTED } from './engine-container.ts'
+import { type EngineContainer, NOT_STARTED } from './engine-container.ts'
 import { faultDelay } from './fault-delay.ts'
 import { hasVanished, type ProcessTable } from './processes.ts'
 

@@ -2,12 +2,11 @@
 
 import { posix } from 'node:path'
 import type { ContainerCreateOptions, HostConfig, MountSettings } from 'dockerode'
+import { LABEL, OOM_GROUP_LABEL, SANDBOX_VERSION_LABEL } from '../../crds/keys/containers.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { podLevelResources } from '../../crds/kubernetes/pod/pod-resources.ts'
 import { withDockerBehavior } from './docker-behavior.ts'
-import { LABEL } from './engine.ts'
 import { hostPortsOf } from './host-ports.ts'
-import { OOM_GROUP_LABEL } from './oom.ts'
 import { hashOf, type PodContainer } from './plan.ts'
 import { healthCheckLabels, type ImageHealthCheck } from './probes/health-check.ts'
 import { restartAtMsOf } from './resize/plan.ts'
@@ -31,11 +30,6 @@ import { sandboxMemoryMounts } from './volumes/in-memory.ts'
 /** Docker's default network, for static pods on a machine that has not joined a fleet. */
 export const DEFAULT_DOCKER_NETWORK = 'bridge'
 
-/**
- * Absent on sandboxes from agents before 0.2.0, which neither checked security fields nor wrote the DNS files. Up to
- * version 2, Docker provided the pod network.
- */
-export const SANDBOX_VERSION_LABEL = 'flotilla.dev/sandbox-version'
 export const SANDBOX_VERSION = '3'
 
 /** The settings that depend on the machine. */

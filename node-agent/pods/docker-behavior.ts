@@ -1,7 +1,7 @@
 /** Gives a container Docker's init, tmpfs mounts and TUN device, if its pod requests them. Pure. */
 import type { HostConfig, MountSettings } from 'dockerode'
+import { DOCKER_INIT } from '../../crds/keys/workloads.ts'
 import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
-import { DOCKER_INIT } from '../../crds/kubernetes/docker-annotations.ts'
 import { readTmpfsOptions, TUN_DEVICE } from '../../crds/kubernetes/docker-mounts.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isEphemeral, type PodContainer } from './plan.ts'

@@ -1,11 +1,13 @@
 /** Docker's restart policies and backoff. They act only on a container's own exit, never on an interruption. Pure. */
+
+import { LABEL } from '../../crds/keys/containers.ts'
+import { EXITED_CONDITION, INTERRUPTED_CONDITION } from '../../crds/keys/workloads.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodCondition } from '../../crds/kubernetes/pod/status.ts'
-import { EXITED_CONDITION, INTERRUPTED_CONDITION } from '../../lib/domain/workloads/exits.ts'
 import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import { findRetryLimit, restartsLikeDocker, wasStableRun } from '../../lib/domain/workloads/restart-policy.ts'
 import { formatTime } from '../../lib/time/format.ts'
-import { type EngineContainer, LABEL } from './engine.ts'
+import type { EngineContainer } from './engine.ts'
 import { attemptOf, hasExited, hasSucceeded, isExitUnknown, isRunning, type ObservedPod } from './observed-pod.ts'
 import { isRestartDue } from './resize/plan.ts'
 

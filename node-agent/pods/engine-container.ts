@@ -1,29 +1,6 @@
 /** A container as the agent sees it. */
 import type { ContainerSize } from './sandbox/resources.ts'
 
-/** The labels that tie a container to its pod. */
-export const LABEL = {
-  uid: 'flotilla.dev/pod-uid',
-  name: 'flotilla.dev/pod-name',
-  namespace: 'flotilla.dev/pod-namespace',
-  /** Absent on a sandbox. */
-  container: 'flotilla.dev/container',
-  /** The start attempt, counted from 0. */
-  attempt: 'flotilla.dev/attempt',
-  /** The ID of the sandbox whose network namespace it joins. */
-  sandbox: 'flotilla.dev/sandbox',
-  /** A sandbox's address in the pod network, in CIDR notation. Absent where Docker provides the network. */
-  address: 'flotilla.dev/address',
-  /** The image's name in the pod, if the container was created from an ID instead. */
-  image: 'flotilla.dev/image',
-  /** A change of the spec hash replaces the container. */
-  hash: 'flotilla.dev/hash',
-  /** Identifies the latest resize that required a restart when the container was created. */
-  resizedAt: 'flotilla.dev/resized-at',
-  /** A sandbox's cgroup parent, in which the pod's containers share its pod-level resources. */
-  podCgroup: 'flotilla.dev/pod-cgroup',
-} as const
-
 /** A volume that Docker has created for a `VOLUME` of the image. */
 export interface AnonymousVolume {
   /** In the container. */

@@ -1,9 +1,10 @@
 /** Lists Docker's containers, inspecting only those that changed. */
 import { posix } from 'node:path'
 import type Dockerode from 'dockerode'
+import { LABEL } from '../../crds/keys/containers.ts'
 import { batches } from '../../lib/util/batches.ts'
 import type { Inspector } from './broken-containers.ts'
-import { type AnonymousVolume, type EngineContainer, LABEL } from './engine-container.ts'
+import type { AnonymousVolume, EngineContainer } from './engine-container.ts'
 import { enforceOomGroup, isOomKillLogged } from './oom.ts'
 import { hasVanished, readProcessTable } from './processes.ts'
 import { appliedSize } from './sandbox/resources.ts'

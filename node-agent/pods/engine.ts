@@ -9,6 +9,7 @@ import { existsSync } from 'node:fs'
 import { type Readable, Writable } from 'node:stream'
 import type Dockerode from 'dockerode'
 import { IMAGE_OWNER_LABEL } from '../../crds/image/loaded-image.ts'
+import { LABEL } from '../../crds/keys/containers.ts'
 import { type Limiter, limiter } from '../../lib/async/limiter.ts'
 import type { RegistryLogin } from '../../lib/domain/images/registry-logins.ts'
 import { mentionsSecretArgument } from '../../lib/domain/workloads/secret-arguments.ts'
@@ -16,7 +17,7 @@ import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { createInspector } from './broken-containers.ts'
 import { isLeftoverSocket, pingDocker } from './docker-socket.ts'
-import { type EngineContainer, LABEL, NOT_STARTED } from './engine-container.ts'
+import { type EngineContainer, NOT_STARTED } from './engine-container.ts'
 import {
   inspectAndEnforce,
   inspectContainer,
@@ -32,7 +33,7 @@ import { type ContainerSize, updateSettings } from './sandbox/resources.ts'
 import { SANDBOX_IMAGE, sandboxImage, withUniqueLayer } from './sandbox-image.ts'
 import { describeWithheldOutput, readSecretArguments } from './secret-arguments.ts'
 
-export { type EngineContainer, LABEL }
+export type { EngineContainer }
 
 /** Only the ID is meaningful until the sandbox is running. */
 export type Sandbox = Pick<EngineContainer, 'id' | 'address' | 'pid'>

@@ -4,12 +4,14 @@
  * Docker forgets a container when it is removed. One that is in the record and no longer in Docker is still part of the
  * pod: with the exit that was observed, or else with an unknown one.
  */
+
+import { LABEL } from '../../crds/keys/containers.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import { INTERRUPTED } from '../../lib/domain/workloads/exits.ts'
 import { uidOf } from '../bound-objects.ts'
 import { classifyExit } from './docker-restarts.ts'
-import { type EngineContainer, LABEL } from './engine.ts'
+import type { EngineContainer } from './engine.ts'
 import { NOT_STARTED } from './engine-container.ts'
 import { attemptOf, hasExited, hasStarted, isRunning } from './observed-pod.ts'
 

@@ -1,5 +1,6 @@
 /** The containers of each pod, grouped by their labels. */
-import { type EngineContainer, LABEL } from './engine.ts'
+import { LABEL } from '../../crds/keys/containers.ts'
+import type { EngineContainer } from './engine.ts'
 
 export interface ObservedPod {
   readonly uid: string

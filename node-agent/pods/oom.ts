@@ -8,6 +8,7 @@
 
 import { closeSync, constants, openSync, readSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { OOM_GROUP_LABEL } from '../../crds/keys/containers.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { fieldOf, parseProcCgroup } from '../stats/cgroups.ts'
 
@@ -16,9 +17,6 @@ interface Container {
   readonly pid: number
   readonly labels: Readonly<Record<string, string>>
 }
-
-/** Absent on containers from agents up to 0.2.0. They may have lost a process long ago, and are left running. */
-export const OOM_GROUP_LABEL = 'flotilla.dev/oom-group'
 
 /** 128 + SIGKILL. */
 const KILLED_EXIT_CODE = 137

@@ -6,13 +6,14 @@
  * Stopping goes in reverse.
  */
 
+import { LABEL } from '../../crds/keys/containers.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import { isPersistent } from '../../lib/domain/workloads/persistent-mounts.ts'
 import { restartsLikeDocker } from '../../lib/domain/workloads/restart-policy.ts'
 import type { PodHold } from '../pressure/holds.ts'
 import { dockerBackoffMs, haveAllExited, isFinalExit } from './docker-restarts.ts'
-import { type EngineContainer, LABEL } from './engine.ts'
+import type { EngineContainer } from './engine.ts'
 import { attemptOf, hasExited, hasStarted, hasSucceeded, isRunning, type ObservedPod } from './observed-pod.ts'
 import { isRestartDue, planResizes, type Resize, type ResizeView } from './resize/plan.ts'
 import { nextRequeueAt, type StartFailure } from './start-failure.ts'

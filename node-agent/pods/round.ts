@@ -1,4 +1,6 @@
 /** One round of the pod reconcile loop. A pod that cannot be synced is skipped, and left to the watchdog. */
+
+import { LABEL } from '../../crds/keys/containers.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { findRetryLimit } from '../../lib/domain/workloads/restart-policy.ts'
 import { equalsIgnoringNulls } from '../../lib/encoding/json.ts'
@@ -6,7 +8,6 @@ import { readBootTimeMs } from '../../lib/os/boot.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { PodContents } from './contents.ts'
-import { LABEL } from './engine.ts'
 import { hostPortRejection } from './host-ports.ts'
 import { emptyObservedPod, hasStarted, latestRuns, type ObservedPod, observedPods } from './observed-pod.ts'
 import { type PodView, planOrphan, planPod } from './plan.ts'

@@ -1,5 +1,5 @@
 /** The user of a container that has no `runAsUser`, and the enforcement of `runAsNonRoot`. Pure. */
-import { RUN_AS_USER } from '../../crds/kubernetes/docker-annotations.ts'
+import { RUN_AS_USER } from '../../crds/keys/workloads.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { isEphemeral, type PodContainer } from './plan.ts'
 import { ContainerError } from './start-failure.ts'

@@ -4,13 +4,13 @@
  */
 
 import type { Logger } from 'pino'
+import { LABEL } from '../../crds/keys/containers.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { restartsLikeDocker } from '../../lib/domain/workloads/restart-policy.ts'
 import { run } from '../../lib/os/command.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { uidOf } from '../bound-objects.ts'
 import { AGENT_UNIT, ensureShutdownUnit, isAgentService, ORDER_UNIT, SYSTEMCTL_MS } from '../shutdown-units.ts'
-import { LABEL } from './engine.ts'
 import { createHooks } from './hooks.ts'
 import { hasStarted, type ObservedPod, observedPods } from './observed-pod.ts'
 import { hasFinished, MIN_GRACE_SECONDS, stopOrder } from './plan.ts'

@@ -2,12 +2,13 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ContainerCreateOptions } from 'dockerode'
+import { LABEL, RESTORE_TEST_LABEL } from '../../crds/keys/containers.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { KILL_FIRST } from '../../lib/os/background.ts'
 import { BACKGROUND_SLICE, POD_SLICE } from '../../lib/os/slices.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { type ContentsOptions, createPodContents } from '../pods/contents.ts'
-import { call, type Engine, LABEL, openEngine } from '../pods/engine.ts'
+import { call, type Engine, openEngine } from '../pods/engine.ts'
 import { ensureImage, ensureIntactSandboxImage, type ImageSources } from '../pods/images.ts'
 import { hasExited } from '../pods/observed-pod.ts'
 import { refuseRoot } from '../pods/run-as-user.ts'
@@ -31,7 +32,6 @@ interface ContainerRequest {
   readonly signal: AbortSignal
 }
 
-const TEST_LABEL = 'flotilla.dev/restore-test'
 /** Exists in the scratch directory if Docker may have something to remove. */
 const MARKER = 'uses-docker'
 const LOOPBACK = '127.0.0.1'
@@ -107,7 +107,7 @@ export async function waitForContainer(engine: Engine, id: string, signal: Abort
 export async function removeContainers({ uid, directory }: Scratch, dockerSocket: string | undefined): Promise<void> {
   if (!(await statIfExists(join(directory, MARKER)))) return
   const engine = await openEngine(dockerSocket)
-  const filters = JSON.stringify({ label: [`${TEST_LABEL}=${uid}`] })
+  const filters = JSON.stringify({ label: [`${RESTORE_TEST_LABEL}=${uid}`] })
   for (const { Id } of await call(() => engine.docker.listContainers({ all: true, filters }))) await engine.remove(Id)
   await call(() => createVolumes(engine, directory, claimCopies(new Map())).forget(uid))
 }
@@ -119,7 +119,7 @@ function toTestContainer(options: ContainerCreateOptions, { uid }: Scratch): Con
   const isInPodSlice = options.HostConfig?.CgroupParent === POD_SLICE
   return {
     ...options,
-    Labels: { ...labels, [TEST_LABEL]: uid },
+    Labels: { ...labels, [RESTORE_TEST_LABEL]: uid },
     HostConfig: {
       ...options.HostConfig,
       ...(isInPodSlice && { CgroupParent: BACKGROUND_SLICE }),

@@ -6,8 +6,8 @@
  */
 import { readdirSync, writeFileSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
+import { LABEL } from '../../crds/keys/containers.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
-import { LABEL } from '../pods/engine-container.ts'
 import { readStartTime } from '../pods/processes.ts'
 import { type Cgroups, findContainerGroup, type Group } from '../stats/cgroups.ts'
 

@@ -1,9 +1,9 @@
 // extended, deadline: 400 s
 /** `drain --move-volumes` and `machine remove` with real data, while their command and the controllers are killed. */
 import * as assert from 'uvu/assert'
-import { REMOVED_MACHINE } from '../../controllers/drain/requests/apply.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Lease, Machine, Pod, VolumeTransfer } from '../../crds/index.ts'
+import { REMOVED_MACHINE } from '../../crds/keys/machines.ts'
 import { withDrain } from '../../crds/machine/drain.ts'
 import { hasActiveRequest, requestStatus } from '../../lib/domain/machines/drain-request.ts'
 import { type CommandResult, runCommand } from '../support/clients/cli.ts'

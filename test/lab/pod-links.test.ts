@@ -2,7 +2,8 @@
 /** What the agent sets up for a pod in place of Docker: its interface and its host ports. */
 import * as assert from 'uvu/assert'
 import { Event, Pod, Service } from '../../crds/index.ts'
-import { DOCKER_DNS, SERVICE_ALIASES } from '../../crds/kubernetes/docker-annotations.ts'
+import { SERVICE_ALIASES } from '../../crds/keys/network.ts'
+import { DOCKER_DNS } from '../../crds/keys/workloads.ts'
 import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
 import { type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { buildHostMountedPod, findNodeBinary } from '../support/pods/host-mounted-pod.ts'

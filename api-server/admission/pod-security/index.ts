@@ -5,7 +5,8 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { activationCommand, INACTIVE, isInactive } from '../../../crds/kind/inactive.ts'
+import { INACTIVE } from '../../../crds/keys/server.ts'
+import { activationCommand, isInactive } from '../../../crds/kind/inactive.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Namespace } from '../../../crds/kubernetes/namespace.ts'
 import { Pod } from '../../../crds/kubernetes/pod/index.ts'

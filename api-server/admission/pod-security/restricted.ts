@@ -2,7 +2,7 @@
  * The checks that the restricted Pod Security Standard adds to the baseline. Kubernetes exempts pods with
  * `os.name: windows` from three of them. Every machine here runs Linux, so there is no such exemption.
  */
-import { RUN_AS_USER } from '../../../crds/kubernetes/docker-annotations.ts'
+import { RUN_AS_USER } from '../../../crds/keys/workloads.ts'
 import { BASELINE, unconfinedSeccomp } from './baseline.ts'
 import { addedCapabilities, type Check, mustNotSet, named, offenders, plural, quoted, sortedSet } from './check.ts'
 

@@ -1,6 +1,8 @@
 /** Records a Service's port claims in the write that makes them, so that no agent sees a new port without its time. */
+
+import { PORT_CLAIMS } from '../../../crds/keys/network.ts'
 import { Service } from '../../../crds/kubernetes/index.ts'
-import { PORT_CLAIMS, recordPortClaims } from '../../../lib/domain/ports/claims.ts'
+import { recordPortClaims } from '../../../lib/domain/ports/claims.ts'
 import type { AdmissionPlugin } from '../../registry/admission.ts'
 import type { PluginContext } from '../dynamic/context.ts'
 import { hasRootAccess } from '../root-access.ts'

@@ -1,5 +1,6 @@
 /** Guards the annotation that allows a namespace to use reserved ports. */
-import { ALLOWED_PORTS, findInvalidItem, readAllowedPorts } from '../../../lib/domain/ports/allowed-ports.ts'
+import { ALLOWED_PORTS } from '../../../crds/keys/network.ts'
+import { findInvalidItem, readAllowedPorts } from '../../../lib/domain/ports/allowed-ports.ts'
 import { type AdmissionPlugin, rejection } from '../../registry/admission.ts'
 import { invalid, invalidValue } from '../../registry/errors.ts'
 import type { PluginContext } from '../dynamic/context.ts'

@@ -1,6 +1,7 @@
 /** Decides whether an object may open ports on the machines. Pure. */
+
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { PROJECT_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { INGRESS_PORTS } from '../../../lib/domain/ingress/class.ts'
 import { formatAllowCommand } from '../../../lib/domain/ports/allowed-ports.ts'
 import { type Binding, formatBinding, overlaps } from '../../../lib/domain/ports/bindings.ts'

@@ -1,5 +1,6 @@
 /** Explains where requests to an Ingress fail: class, machines, host, certificate, Service or endpoints. Pure. */
 
+import { INGRESS_CONTROLLER } from '../../../crds/keys/ingress.ts'
 import { activationCommand } from '../../../crds/kind/inactive.ts'
 import type { Secret, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -14,7 +15,6 @@ import { resolvePort } from '../../../lib/domain/ingress/backends.ts'
 import {
   addClassCommand,
   CLASS_NAME,
-  CONTROLLER_NAME,
   classNameOf,
   defaultClassOf,
   INGRESS_READY,
@@ -69,7 +69,7 @@ export const NO_ADDRESS = 'NoAddress'
 /** A user who may not list the classes gets the answer for a fleet that has only the built-in one. */
 export function computeVerdicts({ ingresses, classes }: Routing): ReadonlyMap<string, IngressVerdict> {
   const annotations = { 'ingressclass.kubernetes.io/is-default-class': 'true' }
-  const builtIn = { metadata: { name: CLASS_NAME, annotations }, spec: { controller: CONTROLLER_NAME } }
+  const builtIn = { metadata: { name: CLASS_NAME, annotations }, spec: { controller: INGRESS_CONTROLLER } }
   const known = classes === FORBIDDEN ? [builtIn as unknown as IngressClass] : classes
   return planIngresses(ingresses, known).verdicts
 }

@@ -1,6 +1,6 @@
 /** Explains whether a machine accepts workloads. */
 
-import { REBOOT_LOCK_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
+import { REBOOT_LOCK_ANNOTATION } from '../../../crds/keys/machines.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'

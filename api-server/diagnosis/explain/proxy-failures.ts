@@ -1,12 +1,13 @@
 /** Explains why proxies cannot connect to the ready endpoints of a Service. Pure. */
 
+import { ADMIT_PROXIES } from '../../../crds/keys/ingress.ts'
 import type { Pod, Service } from '../../../crds/kubernetes/index.ts'
 import type { FailedBackend } from '../../../crds/machine/failed-backends.ts'
 import { type Policy, selectIngressPolicies, toTargetPort } from '../../../lib/domain/diagnosis/network-policy.ts'
 import { blocksMachine, describeSources } from '../../../lib/domain/diagnosis/policy-sources.ts'
 import type { ReadyEndpoint } from '../../../lib/domain/diagnosis/report.ts'
 import type { Ingress } from '../../../lib/domain/ingress/class.ts'
-import { ADMIT_PROXIES, isProxyPolicy, proxyPolicyName } from '../../../lib/domain/network/namespace-isolation.ts'
+import { isProxyPolicy, proxyPolicyName } from '../../../lib/domain/network/namespace-isolation.ts'
 import { servingPorts } from '../../../lib/domain/workloads/pod-state.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 

@@ -1,6 +1,7 @@
 /** Explains where traffic to a Service fails: selector, backends, ports, policies or machines. */
 
 import { backendOfPod, backendOfUnit } from '../../../controllers/endpoint-slices/backends.ts'
+import { INSTANCE_OF } from '../../../crds/keys/workloads.ts'
 import { findUnmetRequirement, selects } from '../../../crds/kind/label-selector.ts'
 import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { forwardsAllPorts } from '../../../crds/kubernetes/docker-annotations.ts'
@@ -9,7 +10,7 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import { suggestSpelling } from '../../../crds/unit/ignored-settings.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { READY } from '../../../crds/unit/unit-conditions.ts'
-import { INSTANCE_OF, isParent } from '../../../crds/unit/unit-set.ts'
+import { isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { deniesAllIngress, type Policy, selectIngressPolicies } from '../../../lib/domain/diagnosis/network-policy.ts'
 import {

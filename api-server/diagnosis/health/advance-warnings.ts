@@ -13,11 +13,12 @@ import {
   Secret,
   UpdatePolicy,
 } from '../../../crds/index.ts'
+import { CA_EXPIRY_ANNOTATION } from '../../../crds/keys/access.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import * as network from '../../../crds/kubernetes/network.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { TOKEN_NAMESPACE } from '../../../lib/domain/access/bootstrap-token.ts'
-import { CA_EXPIRY_ANNOTATION, userOf, userTokenName } from '../../../lib/domain/access/user-token.ts'
+import { userOf, userTokenName } from '../../../lib/domain/access/user-token.ts'
 import type { Assessment, Notice, Problem } from '../../../lib/domain/diagnosis/report.ts'
 import type { Ingress } from '../../../lib/domain/ingress/class.ts'
 import { UNCLEAN_SHUTDOWN } from '../../../lib/domain/machines/host-crash.ts'

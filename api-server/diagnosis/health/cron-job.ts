@@ -1,8 +1,9 @@
 /** The health of a CronJob: runs that fail, hang, cannot start or are missed. */
-import { hashContainers, readFailedRun } from '../../../controllers/workloads/cron-job/failed-run.ts'
+import { hashContainers } from '../../../controllers/workloads/cron-job/failed-run.ts'
 import { SCHEDULED } from '../../../controllers/workloads/cron-job/plan.ts'
 import { finalCondition } from '../../../controllers/workloads/job/observed.ts'
 import { type CronJob, Job } from '../../../crds/index.ts'
+import { FailedRunJson } from '../../../crds/keys/json/workloads.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { isTimeZone } from '../../../crds/kind/time-zone.ts'
@@ -90,7 +91,7 @@ async function assessRuns(
 }
 
 function assessRecordedRun(cronJob: Readonly<CronJob>): Assessment | undefined {
-  const run = readFailedRun(cronJob)
+  const run = FailedRunJson.read(cronJob)
   if (run === undefined || !isRelevant(cronJob, Date.parse(run.createdAt), run.containersHash)) return undefined
   const { name, namespace } = cronJob.metadata
   const message = `job/${run.job} failed and has been deleted: ${run.reason}: ${run.message}`

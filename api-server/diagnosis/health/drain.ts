@@ -1,5 +1,6 @@
 /** The health of drains, removals and volume transfers. */
-import { UNDO_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
+import { UPDATE_UNDO } from '../../../crds/keys/machines.ts'
+import { REQUESTED_BY } from '../../../crds/keys/volumes.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isFinished, transferOperation, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
@@ -7,12 +8,7 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import { findLaterAttempt, isOpenFailure, wasRefused } from '../../../lib/domain/data-copies/failed-transfers.ts'
 import { drainOperation } from '../../../lib/domain/diagnosis/drain.ts'
 import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
-import {
-  hasActiveRequest,
-  hasFailedRequest,
-  REQUESTED_BY,
-  requestStatus,
-} from '../../../lib/domain/machines/drain-request.ts'
+import { hasActiveRequest, hasFailedRequest, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
 import type { View } from '../view.ts'
 import {
   afterGrace,
@@ -44,7 +40,7 @@ export function explainDrain(machine: Readonly<Machine>, assessment: Assessment)
   const { metadata, spec, status } = machine
   const drained = findCondition(status?.conditions, DRAINED)
   if (!hasActiveRequest(machine) && !hasFailedRequest(machine)) {
-    const isForUpdate = metadata.annotations?.[UNDO_ANNOTATION] !== undefined
+    const isForUpdate = metadata.annotations?.[UPDATE_UNDO] !== undefined
     const isInProgress = isDraining(machine) && drained?.status === 'False' && !isForUpdate
     return isInProgress ? { ...assessment, operation: drainOperation(metadata.name) } : assessment
   }

@@ -1,8 +1,9 @@
 /** The health of a LoadBalancer Service's ports on the machines. */
+
+import { ALLOWED_PORTS } from '../../../crds/keys/network.ts'
 import type { Service } from '../../../crds/kubernetes/index.ts'
 import type { Assessment, Extent } from '../../../lib/domain/diagnosis/report.ts'
 import { findPortsError, PORT_IN_USE } from '../../../lib/domain/network/load-balancer.ts'
-import { ALLOWED_PORTS } from '../../../lib/domain/ports/allowed-ports.ts'
 import type { View } from '../view.ts'
 import { APPLY_GRACE_MS, afterGrace, failed, toAssessment } from './result.ts'
 

@@ -1,9 +1,9 @@
 /** The health of machines. */
 
 import { findDnsWait } from '../../../controllers/dns-names/departure.ts'
-import { REBOOT_LOCK_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
 import { DNSName } from '../../../crds/dns/dns-name.ts'
 import { DataCopy, Machine, Pod, Subnet, Unit, UpdatePolicy } from '../../../crds/index.ts'
+import { REBOOT_LOCK_ANNOTATION } from '../../../crds/keys/machines.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import { DRAINED } from '../../../crds/machine/drain.ts'
 import { describeHoldBack, isOutOfService } from '../../../crds/machine/isolation.ts'

@@ -1,8 +1,8 @@
 /** The loaded images that are kept only because they may be newer than the backup of a restored server. */
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { Machine } from '../../../crds/index.ts'
+import { RECOVERED } from '../../../crds/keys/images.ts'
 import { isKeptAfterRestore } from '../../../lib/domain/images/holders.ts'
-import { RECOVERED } from '../../../lib/domain/images/recovery.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import type { View } from '../view.ts'

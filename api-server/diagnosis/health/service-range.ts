@@ -1,8 +1,8 @@
 /** Checks a machine against the fleet's Service range. */
 import { type Machine, Service } from '../../../crds/index.ts'
+import { ALLOW_OVERLAP_ANNOTATION } from '../../../crds/keys/network.ts'
 import { overlap, parseRange } from '../../../crds/subnet/ipv4-range.ts'
 import {
-  ALLOW_OVERLAP_ANNOTATION,
   DEFAULT_SERVICE_RANGE,
   publishedServiceRange,
   SERVICE_RANGE_OVERLAP,

@@ -1,14 +1,10 @@
 /** The health of a Subnet. */
 
 import { Machine, Subnet } from '../../../crds/index.ts'
+import type { PendingSwitch } from '../../../crds/keys/json/guards.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
-import {
-  describeBackend,
-  formatCancelCommand,
-  type PendingSwitch,
-  readPendingSwitch,
-} from '../../../lib/domain/network/backend.ts'
+import { describeBackend, formatCancelCommand, readPendingSwitch } from '../../../lib/domain/network/backend.ts'
 import { describeWait, findBlockers, hasProblem, SWITCH_PENDING } from '../../../lib/domain/network/wireguard-switch.ts'
 import type { View } from '../view.ts'
 import { checkMachine } from './machine.ts'

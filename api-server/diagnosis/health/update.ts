@@ -1,5 +1,6 @@
 /** The health of OS updates: UpdatePolicies, their reboot locks, and the update and the reboot of each machine. */
 import { Machine, UpdatePolicy } from '../../../crds/index.ts'
+import { REBOOT_BLOCKED } from '../../../crds/keys/machines.ts'
 import { age } from '../../../crds/kind/age.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { listsFailedMachine } from '../../../lib/domain/diagnosis/message-compat.ts'
@@ -7,13 +8,7 @@ import type { Assessment, Notice } from '../../../lib/domain/diagnosis/report.ts
 import { explainUpdate, findUpdatePolicy } from '../../../lib/domain/diagnosis/update.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { needsReboot } from '../../../lib/domain/update/members.ts'
-import {
-  holderOf,
-  isRebootOff,
-  REBOOT_BLOCKED,
-  rebootLocksOf,
-  strategyOf,
-} from '../../../lib/domain/update/reboot-locks.ts'
+import { holderOf, isRebootOff, rebootLocksOf, strategyOf } from '../../../lib/domain/update/reboot-locks.ts'
 import { CHANNEL_READY } from '../../../lib/domain/update/release.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'

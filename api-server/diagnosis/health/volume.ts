@@ -7,16 +7,16 @@ import {
   whyNotProvisionable,
 } from '../../../controllers/persistent-volumes/matching.ts'
 import { Machine, PersistentVolume, PersistentVolumeClaim, StorageClass, VolumeTransfer } from '../../../crds/index.ts'
+import { KEEP_UNTIL, REPLACED_BY } from '../../../crds/keys/volumes.ts'
 import {
   describeSuperseded,
   directoryMachine,
   directoryState,
   PROVISIONER_ANNOTATION,
-  REPLACED_BY,
   supersededBy,
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
-import { isFinished, KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
+import { isFinished } from '../../../crds/machine/volume-transfer.ts'
 import { isUnknownData } from '../../../lib/domain/data-copies/copies.ts'
 import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'

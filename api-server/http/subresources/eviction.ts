@@ -2,6 +2,7 @@
 
 import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import { Pod, PodDisruptionBudget } from '../../../crds/index.ts'
+import { PREEMPTION_ANNOTATION } from '../../../crds/keys/workloads.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { isRecord } from '../../../crds/kind/record.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
@@ -17,11 +18,7 @@ import {
   recordDisruptions,
   withBudgetStatus,
 } from '../../../lib/domain/workloads/disruption.ts'
-import {
-  type Disruption,
-  PREEMPTION_ANNOTATION,
-  withDisruptionTarget,
-} from '../../../lib/domain/workloads/disruption-target.ts'
+import { type Disruption, withDisruptionTarget } from '../../../lib/domain/workloads/disruption-target.ts'
 import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { admitPayload } from '../../admission/unstored-requests.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'

@@ -6,6 +6,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { hostname } from 'node:os'
 import type { Logger } from 'pino'
+import { ETCD_USER } from '../../../crds/keys/access.ts'
 import { withoutQuery } from '../../../lib/http/query.ts'
 import { onResponseEnd } from '../../../lib/http/response-end.ts'
 import { type AuditedWrite, beginLegacyWrite, isWriteMethod } from '../../audit/legacy-writes.ts'
@@ -205,7 +206,7 @@ function createAuditor(audit: AuditLog, { projections, access }: KeysDeps): Etcd
       const api = isFleetLockPath(path) ? 'fleetlock' : 'etcd-v2'
       const write = beginLegacyWrite(audit, { api, request, author: caller.identity ?? LOCAL, path: textOf(path) })
       const etcdUser = access.enabled ? etcdUserName(exchange) : undefined
-      if (etcdUser !== undefined) write.annotations = { 'flotilla.dev/etcd-user': etcdUser.slice(0, MAX_USER_LENGTH) }
+      if (etcdUser !== undefined) write.annotations = { [ETCD_USER]: etcdUser.slice(0, MAX_USER_LENGTH) }
       const findObjects = () => (isKeysPath(path) ? projections?.objectsAt(keyOf(path)) : undefined)
       const before = findObjects()
       onResponseEnd(request, response, (code) => {

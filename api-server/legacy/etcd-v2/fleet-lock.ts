@@ -5,6 +5,7 @@
  */
 import * as z from 'zod'
 import { machineOf } from '../../../crds/access/identity.ts'
+import { LOCK_CLIENT } from '../../../crds/keys/access.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
@@ -65,7 +66,7 @@ export function serveFleetLock(deps: FleetLockDeps, exchange: Exchange, path: st
 async function answer(deps: FleetLockDeps, exchange: Exchange, path: string, text: string): Promise<void> {
   const { id, group } = readBody(exchange, text)
   const { audited } = exchange
-  const annotations = { ...audited?.annotations, 'flotilla.dev/lock-client': id }
+  const annotations = { ...audited?.annotations, [LOCK_CLIENT]: id }
   if (audited) Object.assign(audited, { verb: 'update', kind: UpdatePolicy, names: [group], annotations })
   const [key = ''] = semaphoresOf(group)
   if (!(await deps.access.canAccessKey(exchange, { key, write: true, recursive: false })))

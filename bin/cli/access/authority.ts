@@ -1,4 +1,6 @@
 /** `flotilla ca`: online CA rotation. */
+
+import { FORCE_FINISH_ANNOTATION } from '../../../crds/keys/access.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { Secret } from '../../../crds/kubernetes/index.ts'
@@ -13,7 +15,6 @@ import {
   type CaRotation,
   describeLockout,
   encodeCaRotation,
-  FORCE_FINISH_ANNOTATION,
   hasReachedStage,
   NEW_CA_ROTATION,
   readCaRotation,

@@ -1,19 +1,13 @@
 /** Lists, issues and revokes the tokens of users. */
 
+import { CA_EXPIRY_ANNOTATION, REVOCATION_FINALIZER, USER_TOKEN_TYPE } from '../../../crds/keys/access.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { ignoreApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { SECRETS } from '../../../lib/client/resources.ts'
 import { withServerContexts } from '../../../lib/client/server-contexts.ts'
 import { TOKEN_NAMESPACE } from '../../../lib/domain/access/bootstrap-token.ts'
-import {
-  CA_EXPIRY_ANNOTATION,
-  newUserToken,
-  REVOCATION_FINALIZER,
-  USER_TOKEN_TYPE,
-  userOf,
-  userTokenSecret,
-} from '../../../lib/domain/access/user-token.ts'
+import { newUserToken, userOf, userTokenSecret } from '../../../lib/domain/access/user-token.ts'
 import { bundleExpiryMs } from '../../../lib/pki/expiry.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import { hasFeature } from '../client/fleet-info.ts'

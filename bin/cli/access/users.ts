@@ -2,6 +2,7 @@
 
 import { mkdir } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import { USER_LABEL } from '../../../crds/keys/access.ts'
 import type { ClusterRoleBinding, RoleBinding } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import {
@@ -25,7 +26,6 @@ import { tokenPermissions } from './tokens.ts'
 import { isValid, listUserTokens, prepareIssuer, revokeTokens, waitForRevocation } from './user-tokens.ts'
 
 const BINDING_TYPES = [CLUSTER_ROLE_BINDINGS, ROLE_BINDINGS] as const
-const USER_LABEL = 'flotilla.dev/user'
 const NO_USERS = 'there are no users: create one with flotilla user create NAME --role edit'
 
 interface Grant {

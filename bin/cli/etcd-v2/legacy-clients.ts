@@ -1,11 +1,8 @@
 /** `flotilla legacy-clients`: allows or denies the clients of the etcd v2 and fleet APIs that have no credentials. */
 
+import { LEGACY_CLIENTS_ANNOTATION } from '../../../crds/keys/access.ts'
 import { NAMESPACES } from '../../../lib/client/resources.ts'
-import {
-  areLegacyClientsDenied,
-  LEGACY_CLIENTS_ANNOTATION,
-  SETTINGS_NAMESPACE,
-} from '../../../lib/domain/access/fleet-settings.ts'
+import { areLegacyClientsDenied, SETTINGS_NAMESPACE } from '../../../lib/domain/access/fleet-settings.ts'
 import { LEGACY_CLIENTS_WARNING } from '../../../lib/domain/server-api/legacy-access.ts'
 import { hasFeature, requireSupportedServer } from '../client/fleet-info.ts'
 import { patchObject, readObject } from '../client/objects.ts'

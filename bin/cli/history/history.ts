@@ -1,8 +1,8 @@
 /** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
 
+import { CONFIG_HASH, PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import { age } from '../../../crds/kind/age.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
-import { CONFIG_HASH, PROJECT_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import type { FieldChange, History, Revision, UndoResult } from '../../../lib/client/history.ts'
 import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'

@@ -1,9 +1,9 @@
 /** `flotilla acme zone`: edits the zones for DNS-01. */
 import { domainToASCII } from 'node:url'
+import { ACME_DIRECTORY, ACME_ZONES } from '../../../crds/keys/ingress.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { parseToken, parseTsigKey } from '../../../lib/domain/acme/credentials.ts'
 import { parseServer, readZones, type Zone } from '../../../lib/domain/acme/zones.ts'
-import { ACME_DIRECTORY, ACME_ZONES } from '../../../lib/domain/ingress/acme.ts'
 import { CLASS_NAME, type IngressClass } from '../../../lib/domain/ingress/class.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'

@@ -1,9 +1,5 @@
 /** `flotilla acme`: edits the settings for automatic certificates. */
 import { createReadStream } from 'node:fs'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import { INGRESS_CLASSES, SECRETS } from '../../../lib/client/resources.ts'
-import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/domain/acme/credentials.ts'
-import { checkSettings } from '../../../lib/domain/acme/settings.ts'
 import {
   ACME_CA_BUNDLE,
   ACME_CREDENTIALS_VERSION,
@@ -11,7 +7,11 @@ import {
   ACME_EAB_KEY_ID,
   ACME_EMAIL,
   ACME_THUMBPRINT,
-} from '../../../lib/domain/ingress/acme.ts'
+} from '../../../crds/keys/ingress.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { INGRESS_CLASSES, SECRETS } from '../../../lib/client/resources.ts'
+import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/domain/acme/credentials.ts'
+import { checkSettings } from '../../../lib/domain/acme/settings.ts'
 import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { decodeText } from '../../../lib/encoding/text-encoding.ts'
 import { readResponseBody } from '../../../lib/http/response-body.ts'

@@ -1,14 +1,17 @@
 /** Determines how a Service selects a unit or workload, and what must change on the unit for that. Pure. */
 
 import { createHash } from 'node:crypto'
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
+import { EXPOSED_UNIT_LABEL } from '../../../crds/keys/ingress.ts'
+import { INSTANCE_OF } from '../../../crds/keys/workloads.ts'
 import { isComposeObject, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Deployment, Job, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { checkLabelValue } from '../../../crds/kubernetes/shared/names.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
-import { INSTANCE_OF, isParent } from '../../../crds/unit/unit-set.ts'
-import { PROJECT_LABEL, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
+import { isParent } from '../../../crds/unit/unit-set.ts'
+import { SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 
 type Labels = Readonly<Record<string, string>>
 
@@ -33,8 +36,6 @@ interface DeclaredPort {
   readonly protocol?: string | undefined
 }
 
-/** A unit's own labels may be shared with other units and pods, so it gets one that is unique. */
-const UNIT_LABEL = 'flotilla.dev/exposed-unit'
 /** Only Services in this namespace select units. */
 export const UNIT_NAMESPACE = 'default'
 const MAX_PORT = 65_535
@@ -52,11 +53,11 @@ export function unitTarget(unit: Readonly<Unit>, wantedPort: string | undefined)
   const { ports = [] } = spec
   const chosen = choosePort(reference, ports, wantedPort)
   const isDeclared = ports.some(({ port, protocol }) => port === chosen.port && protocol === 'TCP')
-  const selector = { [UNIT_LABEL]: labelValueOf(metadata.name) }
+  const selector = { [EXPOSED_UNIT_LABEL]: labelValueOf(metadata.name) }
   const before = (isSet ? spec.template?.labels : metadata.labels) ?? {}
   const labels = { ...before, ...selector }
   const target = { reference, namespace: UNIT_NAMESPACE, selector, labels, ...chosen }
-  if (isDeclared && before[UNIT_LABEL] === selector[UNIT_LABEL]) return target
+  if (isDeclared && before[EXPOSED_UNIT_LABEL] === selector[EXPOSED_UNIT_LABEL]) return target
   const withPort = isDeclared ? spec : { ...spec, ports: [...ports, { port: chosen.port, protocol: 'TCP' as const }] }
   const changedUnit = isSet
     ? { ...unit, spec: { ...withPort, template: { ...spec.template, labels } } }

@@ -1,5 +1,6 @@
 /** `flotilla expose`: creates the Service and Ingress that publish a unit, a workload or a Compose service. */
 
+import { EXPOSES } from '../../../crds/keys/ingress.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { selects } from '../../../crds/kind/label-selector.ts'
@@ -59,8 +60,6 @@ export interface ExposeOptions {
   readonly output?: 'yaml' | 'json'
 }
 
-/** Marks the objects that this command may update; the value is the exposed object. */
-const EXPOSES = 'flotilla.dev/exposes'
 /** Agents update the status of a failing unit often. */
 const MAX_CONFLICTS = 20
 const WORKLOAD_WORDS: readonly (readonly [RegExp, typeof DEPLOYMENTS | typeof STATEFUL_SETS])[] = [

@@ -1,16 +1,12 @@
 /** `flotilla ingress exclude` and `include`: choose the machines that run the proxy, and wait for their agents. */
+
+import { IGNORE_FIREWALL_ANNOTATION, INGRESS_EXCLUDE_LABEL, TAKE_PORTS_ANNOTATION } from '../../../crds/keys/ingress.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { INGRESS_READY } from '../../../lib/domain/ingress/class.ts'
-import {
-  EXCLUDE_LABEL,
-  FIREWALL_BLOCKED,
-  IGNORE_FIREWALL_ANNOTATION,
-  INGRESS_EXCLUDED,
-  TAKE_PORTS_ANNOTATION,
-} from '../../../lib/domain/ingress/machines.ts'
+import { FIREWALL_BLOCKED, INGRESS_EXCLUDED } from '../../../lib/domain/ingress/machines.ts'
 import { isHandledByBuiltInController, planIngresses } from '../../../lib/domain/ingress/plan.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { follow } from '../client/follow.ts'
@@ -39,7 +35,7 @@ export async function excludeMachines(
   options: MachineOptions,
 ): Promise<number> {
   return await applyChange(session, names, options, {
-    metadata: { labels: { [EXCLUDE_LABEL]: 'true' } },
+    metadata: { labels: { [INGRESS_EXCLUDE_LABEL]: 'true' } },
     findProblem: ({ status }) =>
       findCondition(status?.conditions, INGRESS_EXCLUDED)
         ? undefined
@@ -57,7 +53,7 @@ export async function includeMachines(
     [TAKE_PORTS_ANNOTATION]: new Date().toISOString(),
     [IGNORE_FIREWALL_ANNOTATION]: options.ignoreFirewall ? 'true' : null,
   }
-  const metadata = { labels: { [EXCLUDE_LABEL]: null }, annotations }
+  const metadata = { labels: { [INGRESS_EXCLUDE_LABEL]: null }, annotations }
   const change = (await hasIngress(session))
     ? { findProblem: findProxyProblem, result: 'serves the Ingress' }
     : { findProblem: () => undefined, result: 'is included; its proxy starts with the first Ingress' }

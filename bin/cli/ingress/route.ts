@@ -1,5 +1,6 @@
 /** The objects that publish a port on host names, for `flotilla expose` and for Compose projects. Pure. */
 import { isIP } from 'node:net'
+import { ADMIT_PROXIES } from '../../../crds/keys/ingress.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { readAcmeSettings } from '../../../lib/domain/acme/settings.ts'
@@ -7,7 +8,6 @@ import { isOrderable, readZones } from '../../../lib/domain/acme/zones.ts'
 import { HTTPS_REDIRECT } from '../../../lib/domain/ingress/annotations.ts'
 import { CLASS_NAME, type Ingress } from '../../../lib/domain/ingress/class.ts'
 import { planIngresses } from '../../../lib/domain/ingress/plan.ts'
-import { ADMIT_PROXIES } from '../../../lib/domain/network/namespace-isolation.ts'
 import type { Routing } from './objects.ts'
 
 type Labels = Readonly<Record<string, string>>

@@ -1,10 +1,12 @@
 /** `flotilla ingress`: the classes that Flotilla serves, and the proxies that it trusts. */
+
+import { INGRESS_CONTROLLER, PROXY_PROTOCOL_FROM, TRUSTED_PROXIES } from '../../../crds/keys/ingress.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { INGRESS_CLASSES } from '../../../lib/client/resources.ts'
 import { NGINX_DEFAULTS } from '../../../lib/domain/ingress/annotations.ts'
-import { CLASS_NAME, CONTROLLER_NAME, isOfOtherController } from '../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME, isOfOtherController } from '../../../lib/domain/ingress/class.ts'
 import { parseRanges } from '../../../lib/domain/ingress/features/option.ts'
-import { PROXY_PROTOCOL_FROM, readFrontProxies, TRUSTED_PROXIES } from '../../../lib/domain/ingress/proxies.ts'
+import { readFrontProxies } from '../../../lib/domain/ingress/proxies.ts'
 import { createObject, patchObject, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
@@ -22,7 +24,7 @@ export async function addClass(session: Session, name: string): Promise<void> {
   if (existing) return await out.line(`Flotilla already serves the class ${name}.`)
   const isNginx = name.includes('nginx')
   const metadata = { name, ...(isNginx && { annotations: NGINX_DEFAULTS }) }
-  await createObject(api, INGRESS_CLASSES, { metadata, spec: { controller: CONTROLLER_NAME } }, { signal })
+  await createObject(api, INGRESS_CLASSES, { metadata, spec: { controller: INGRESS_CONTROLLER } }, { signal })
   await out.line(`Flotilla now serves the class ${name}. To undo this, run "kubectl delete ingressclass ${name}".`)
   if (isNginx)
     await out.line('As in ingress-nginx, its hosts under spec.tls redirect to HTTPS and send HSTS by default.')

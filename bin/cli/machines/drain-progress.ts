@@ -1,12 +1,13 @@
 /** Prints the units that leave a draining machine, and the transfers that move its data. */
 
 import { parseSourceKey, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { REQUESTED_BY } from '../../../crds/keys/volumes.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { TRANSFERS, UNITS } from '../../../lib/client/resources.ts'
-import { REQUESTED_BY, requestKey, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
+import { requestKey, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
 import { type Replica, toUnitReplica } from '../../../lib/domain/workloads/volume-replicas.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'

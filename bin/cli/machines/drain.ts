@@ -1,9 +1,9 @@
 /** `flotilla drain`, `cordon`, `uncordon` and `machine remove`: update the Machine, and follow the controllers. */
 
 import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { REPAIRED_ANNOTATION } from '../../../crds/keys/machines.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { drainTaint, isDraining, withoutDrain } from '../../../crds/machine/drain.ts'
-import { REPAIRED_ANNOTATION } from '../../../crds/machine/isolation.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { LEASES, MACHINES } from '../../../lib/client/resources.ts'

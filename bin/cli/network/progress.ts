@@ -1,15 +1,12 @@
 /** Determines from the machines' own reports whether they use the network's backend. Pure. */
+
+import { APPLIED_BACKEND } from '../../../crds/keys/network.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { NETWORK_READY } from '../../../lib/domain/machines/network-isolation.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
-import {
-  APPLIED_BACKEND_ANNOTATION,
-  type Backend,
-  formatBackend,
-  tunnelPort,
-} from '../../../lib/domain/network/backend.ts'
+import { type Backend, formatBackend, tunnelPort } from '../../../lib/domain/network/backend.ts'
 import { type Network, readSubnets } from '../../../lib/domain/network/subnet-network.ts'
 import {
   findRelay,
@@ -54,7 +51,7 @@ function findSetupProblem(
 }
 
 function hasApplied({ metadata, spec }: Readonly<Subnet>, backend: Backend): boolean {
-  const applied = metadata.annotations?.[APPLIED_BACKEND_ANNOTATION]
+  const applied = metadata.annotations?.[APPLIED_BACKEND]
   if (applied !== undefined) return applied === formatBackend(backend)
   const endpoints = spec.wireguard?.endpoints ?? []
   return spec.backend?.type === backend.type && endpoints.every((each) => each.endsWith(`:${tunnelPort(backend)}`))

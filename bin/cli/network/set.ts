@@ -1,4 +1,6 @@
 /** `flotilla network set`: writes the backend to the root Subnet, and follows the machines' reports. */
+
+import { FORCE_WIREGUARD } from '../../../crds/keys/network.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { publishedServiceRange } from '../../../crds/subnet/service-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
@@ -6,7 +8,6 @@ import { SERVICES, SUBNETS } from '../../../lib/client/resources.ts'
 import {
   type Backend,
   describeBackend,
-  FORCE_ANNOTATION,
   formatBackend,
   formatCancelCommand,
   hasTunnel,
@@ -82,12 +83,12 @@ async function writeBackend(
     if (cidr !== undefined && cidr !== network.root.spec.cidr)
       throw new Error(`the pod network already has the range ${network.root.spec.cidr}; omit --cidr`)
     // In a merge patch, null removes the previous value.
-    const annotations = { [FORCE_ANNOTATION]: force ? 'true' : null }
+    const annotations = { [FORCE_WIREGUARD]: force ? 'true' : null }
     const body = { metadata: { annotations }, spec: { backend: { port: null, ...backend } } }
     return await patchObject(api, SUBNETS, network.root.metadata.name, { ...options, body })
   }
   const service = await readObject(api, SERVICES, 'kubernetes', { namespace: 'default', signal })
-  const metadata = { name: ROOT_NAME, ...(force && { annotations: { [FORCE_ANNOTATION]: 'true' } }) }
+  const metadata = { name: ROOT_NAME, ...(force && { annotations: { [FORCE_WIREGUARD]: 'true' } }) }
   const spec = { cidr: cidr ?? choosePodRange(machines, publishedServiceRange(service)?.range), backend }
   return await createObject(api, SUBNETS, { metadata, spec }, options)
 }

@@ -1,6 +1,7 @@
 /** Adds, tests and removes receivers. No error repeats an argument that may be a URL. */
 
 import { randomUUID } from 'node:crypto'
+import { RECEIVER_SECRET_TYPE } from '../../../crds/keys/server.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { dnsLabel } from '../../../crds/kubernetes/shared/names.ts'
 import * as receivers from '../../../crds/notification/receiver.ts'
@@ -73,7 +74,7 @@ export async function add(session: Session, name: string, options: AddOptions): 
   const { stored, isCreated } = await patchOrCreate(session, RECEIVERS, receiver, patch)
   const ownerReferences = [{ apiVersion, kind, name, uid: stored.metadata.uid ?? '' }]
   const metadata = { ...receivers.urlSecretOf(name), ownerReferences }
-  const secret = { apiVersion: 'v1', kind: 'Secret', metadata, type: receivers.RECEIVER_SECRET_TYPE, data }
+  const secret = { apiVersion: 'v1', kind: 'Secret', metadata, type: RECEIVER_SECRET_TYPE, data }
   await patchOrCreate(session, SECRETS, secret)
   const result = `${isCreated ? 'created' : 'replaced'}, ${heartbeat ? 'with' : 'without'} a heartbeat`
   await out.line(`notificationreceiver/${name} ${result}; to try it, run "flotilla notify test ${name}"`)

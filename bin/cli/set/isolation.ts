@@ -1,11 +1,11 @@
 /** `flotilla set isolation`. */
 
 import type { NetworkPolicy, Service } from '../../../crds/index.ts'
+import { ISOLATION_LABEL } from '../../../crds/keys/network.ts'
 import { selectsComposePods } from '../../../crds/kubernetes/compose-labels.ts'
 import { INGRESSES, NAMESPACES, NETWORK_POLICIES, type ObjectOfType, SERVICES } from '../../../lib/client/resources.ts'
 import { listServiceBackends } from '../../../lib/domain/ingress/backends.ts'
 import {
-  ISOLATION_LABEL,
   isProxyPolicy,
   isUserPolicy,
   NON_COMPOSE_PODS,

@@ -1,5 +1,6 @@
 /** Points from the commands that users of kubectl, systemctl and Docker try to the ones that do the job. */
 import type { Command } from 'commander'
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 
 const useKubectl = (verb: string): string => `Use "kubectl ${verb}", which works with the same kubeconfig.`
 const KUBECTL_VERBS = [
@@ -59,8 +60,7 @@ export const EQUIVALENTS: ReadonlyMap<string, string> = new Map([
     'compose events': 'Use "flotilla get events -n PROJECT -w".',
     'compose images': 'Use "flotilla compose ps -a", which lists the images.',
     'compose kill': 'Use "flotilla compose stop -t 0", or "flotilla compose exec SERVICE kill -HUP 1" for a signal.',
-    'compose ls':
-      'Use "flotilla get pods -A -l flotilla.dev/compose-project"; each namespace is a project. For a single one, use "flotilla compose -p PROJECT ps".',
+    'compose ls': `Use "flotilla get pods -A -l ${PROJECT_LABEL}"; each namespace is a project. For a single one, use "flotilla compose -p PROJECT ps".`,
     'compose pause': 'Use "flotilla compose stop".',
     'compose unpause': 'Use "flotilla compose start".',
     'compose port': 'Use "flotilla compose ps", which lists the ports.',

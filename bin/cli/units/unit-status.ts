@@ -3,10 +3,11 @@
  * API, with fleet-level rows added. Also renders sets.
  */
 
+import { INSTANCE_OF } from '../../../crds/keys/workloads.ts'
 import { age } from '../../../crds/kind/age.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { findAwaitedTrigger } from '../../../crds/unit/unit-conditions.ts'
-import { INSTANCE_OF, isGlobal } from '../../../crds/unit/unit-set.ts'
+import { isGlobal } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { describeRestartProgress } from '../../../lib/domain/diagnosis/restart.ts'
 import { findUnfinishedRestart } from '../../../lib/domain/workloads/unit-restart-request.ts'

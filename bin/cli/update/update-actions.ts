@@ -1,9 +1,10 @@
 /** `flotilla update pause|resume|approve|rollback` and `flotilla reboot`: record requests for the update controller. */
 
+import { REBOOT_REQUEST } from '../../../crds/keys/machines.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { MACHINES, UPDATE_POLICIES } from '../../../lib/client/resources.ts'
 import { describeManualReboot, findUpdatePolicy } from '../../../lib/domain/diagnosis/update.ts'
-import { REBOOT_REQUEST, wantsReboot } from '../../../lib/domain/update/reboot-locks.ts'
+import { wantsReboot } from '../../../lib/domain/update/reboot-locks.ts'
 import { type PlannedPatch, ROLLOUT_ACTIONS, type Step } from '../../../lib/domain/update/rollout-actions.ts'
 import { patchWithRetry, readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'

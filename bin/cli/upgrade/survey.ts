@@ -5,10 +5,10 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import type { Lease, Machine } from '../../../crds/index.ts'
+import { ServerStatusJson } from '../../../crds/keys/json/server.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { LEASES, MACHINES } from '../../../lib/client/resources.ts'
-import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../../lib/domain/server-api/server-status.ts'
 import { explainUnavailable, mayRunPackage } from '../../../lib/domain/upgrade/eligibility.ts'
 import { type HostName, type Hosts, LOCAL_HOST } from '../../../lib/domain/upgrade/hosts.ts'
 import { DATA_DIR } from '../../../lib/os/installation.ts'
@@ -94,7 +94,7 @@ export async function listServers({ api, signal }: Session): Promise<Server[]> {
 function toServer({ metadata, spec }: Lease): Server {
   return {
     address: spec?.holderIdentity?.replace(/^\[|\]?:\d+$/g, '') ?? '',
-    version: parseServerStatus(metadata.annotations?.[SERVER_STATUS_ANNOTATION])?.version,
+    version: ServerStatusJson.read({ metadata })?.version,
   }
 }
 

@@ -4,12 +4,12 @@ import {
   type BackupSource,
   backupTimeMs,
   completedBackups,
-  IMPORTED,
   sourceFor,
   sourceKey,
   sourceOf,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
+import { IMPORTED_SNAPSHOT } from '../../../crds/keys/backups.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
@@ -169,7 +169,7 @@ function askAboutEarlierFleet(
 ): Decision | undefined {
   const { source, current, backups, backup } = volume
   const earlier = backups.find((one) => isCreatedAfter(owner, one))
-  if (!earlier?.metadata.annotations?.[IMPORTED] || earlier === backup) return undefined
+  if (!earlier?.metadata.annotations?.[IMPORTED_SNAPSHOT] || earlier === backup) return undefined
   if (!current || !isUnrelated(earlier, current) || findBackupMachine(earlier, inventory)) return undefined
   const command = `${restoreCommand(source)} --snapshot ${earlier.status?.snapshotID}`
   return ask(`it was recreated after the backup of ${earlier.status?.snapshotTime}; to use that backup: ${command}`)

@@ -4,6 +4,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { DEFAULT_POLICY } from '../../../crds/backup/backup-policy.ts'
 import { REPOSITORY_NAME, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
+import { DEFAULT_POLICY_OFFERED } from '../../../crds/keys/backups.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { BACKUP_POLICIES, BACKUP_REPOSITORIES, SECRETS } from '../../../lib/client/resources.ts'
 import {
@@ -44,8 +45,6 @@ const READ_KEY: Route<KeyResponse> = { method: 'GET', path: KEY_PATH }
 const START_ROTATION: Route<KeyResponse, object> = { method: 'POST', path: NEXT_KEY_PATH }
 const FINISH_ROTATION: Route<KeyResponse, object> = { method: 'POST', path: KEY_PATH }
 const REQUEST_TIMEOUT_MS = 600_000
-/** Repository annotation: the default policy was created or declined, so its absence is deliberate. */
-const DEFAULT_POLICY_OFFERED = 'flotilla.dev/default-policy-offered'
 /** The restic commands that write nothing when they are given `--no-lock`. */
 const READING_COMMANDS = 'cat check diff dump find help list ls mount restore snapshots stats version'.split(' ')
 

@@ -2,10 +2,11 @@
 
 import { randomUUID } from 'node:crypto'
 import { type BackupSource, backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { ACCEPT_EMPTY } from '../../../crds/keys/backups.ts'
+import { SOLE_REQUEST } from '../../../crds/keys/volumes.ts'
 import {
   isFinished,
   listMembers,
-  SOLE_REQUEST,
   type TransferOperation,
   transferOperation,
   transferTarget,
@@ -13,7 +14,6 @@ import {
   wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
 import { TRANSFERS } from '../../../lib/client/resources.ts'
-import { ACCEPT_EMPTY } from '../../../lib/domain/backups/empty-backups.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { continuationOf, type FollowOptions, follow, readerOf } from '../client/follow.ts'
 import { createObject, listObjects } from '../client/objects.ts'

@@ -1,10 +1,10 @@
 /** Reads the services of a project from the fleet. It needs neither their files nor the permission to read Secrets. */
 
+import { ONE_OFF_LABEL, PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { ONE_OFF_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { DEPLOYMENTS, JOBS, PODS, type ResourceType, STATEFUL_SETS } from '../../../lib/client/resources.ts'
-import { namespaceName, PROJECT_LABEL, projectLabels } from '../../../lib/domain/compose/names.ts'
+import { namespaceName, projectLabels } from '../../../lib/domain/compose/names.ts'
 import { isDeletedOrAbandoned } from '../../../lib/domain/workloads/replacement.ts'
 import { listObjects } from '../../cli/client/objects.ts'
 import type { Client } from '../../cli/workloads/members.ts'

@@ -1,7 +1,8 @@
 /** `flotilla compose logs`: reads the logs as `flotilla logs` does, and prints them as Compose does. */
 
+import { ONE_OFF_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { ONE_OFF_LABEL, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { childController } from '../../../lib/async/abort.ts'
 import { isOfType, PODS } from '../../../lib/client/resources.ts'

@@ -1,11 +1,10 @@
 /** Derives the objects of `compose run` from a mapped service. Pure. */
 import { basename } from 'node:path'
+import { CONFIG_HASH, ONE_OFF_LABEL } from '../../../crds/keys/compose.ts'
+import { OWN_NAMES, RESTART_POLICY, START_ON_ATTACH } from '../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { ONE_OFF_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
-import { OWN_NAMES, RESTART_POLICY, START_ON_ATTACH } from '../../../crds/kubernetes/docker-annotations.ts'
 import { type Labels, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
-import { CONFIG_HASH } from '../deploy/config-hash.ts'
 import type { ServicePlan } from '../deploy/plan.ts'
 import { podAnnotations, podLabels, podSpec } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'

@@ -1,11 +1,11 @@
 /** Remembers the mounts of services that were taken down, so that the next apply can be compared with them. */
 
 import * as z from 'zod'
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { CLAIMS, CONFIG_MAPS } from '../../../lib/client/resources.ts'
-import { PROJECT_LABEL } from '../../../lib/domain/compose/names.ts'
 import { createObject, deleteObject, updateObject } from '../../cli/client/objects.ts'
 import type { Client } from '../../cli/workloads/members.ts'
 import type { Deletion } from '../deploy/deletion.ts'

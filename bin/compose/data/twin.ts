@@ -2,9 +2,10 @@
 
 import { readFile } from 'node:fs/promises'
 import { basename } from 'node:path'
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { CONFIG_MAPS, STATEFUL_SETS } from '../../../lib/client/resources.ts'
-import { namespaceName, PROJECT_LABEL, SERVICE_LABEL, toObjectName } from '../../../lib/domain/compose/names.ts'
+import { namespaceName, SERVICE_LABEL, toObjectName } from '../../../lib/domain/compose/names.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { listObjects } from '../../cli/client/objects.ts'
 import type { Client } from '../../cli/workloads/members.ts'

@@ -1,13 +1,15 @@
 /** Recovers the manifests of what is deployed, so that a plan can keep or restore it without the project's files. Pure. */
+
+import { RECREATION } from '../../../crds/keys/compose.ts'
+import { START_EXITED } from '../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { START_EXITED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { CLAIMS, SECRETS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
 import { restoredObject } from '../../../lib/domain/history/restore.ts'
 import { lastApplied } from '../../../lib/domain/manifests/apply-object.ts'
 import type { Listed } from '../../cli/objects/atomic/references.ts'
 import { withoutStop } from '../service-state.ts'
-import { RECREATION, withTemplateAnnotation } from './config-hash.ts'
+import { withTemplateAnnotation } from './config-hash.ts'
 import { withoutDirectory } from './directory-record.ts'
 import { isServiceWorkload } from './state.ts'
 

@@ -1,15 +1,13 @@
 /** Stamps each pod template with a hash, which tells a service's current pods from its earlier ones. Pure. */
 
 import { createHash } from 'node:crypto'
+import { CONFIG_HASH } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
-import { CONFIG_HASH, RECREATION } from '../../../crds/kubernetes/compose-labels.ts'
 import { filterKeys, specOf } from '../../../lib/domain/history/content.ts'
 import { canonicalJson } from '../../../lib/encoding/json.ts'
 import type { MappedService } from '../mapping/result.ts'
 import { podTemplate } from './state.ts'
-
-export { CONFIG_HASH, RECREATION }
 
 const HASH_LENGTH = 16
 

@@ -1,5 +1,5 @@
 /** Selects the objects that `delete -f` and `compose down` remove. Pure. */
-import { ONE_OFF_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { ONE_OFF_LABEL } from '../../../crds/keys/compose.ts'
 import { CLAIMS, JOBS, SECRETS } from '../../../lib/client/resources.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import type { Listed } from '../../cli/objects/atomic/references.ts'

@@ -2,13 +2,13 @@
  * Records the directory from which a project was last changed. Every user can write the isolation policy, the claims
  * outlast a delete, and a CLI of version 0.4.0 reads only the Namespace. Pure.
  */
+
+import { PROJECT_DIRECTORY } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { CLAIMS, NAMESPACES, NETWORK_POLICIES } from '../../../lib/client/resources.ts'
 import { ISOLATION_POLICY } from '../mapping/networks.ts'
 import type { ProjectState } from './state.ts'
-
-const PROJECT_DIRECTORY = 'flotilla.dev/compose-directory'
 
 export function withDirectory(object: ApiObject, directory: string): ApiObject {
   if (!holdsRecord(object)) return object

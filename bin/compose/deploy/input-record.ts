@@ -3,6 +3,7 @@
  * holds the record, so that a rollback restores it, and the mount record keeps it after a delete. Pure.
  */
 import { relative } from 'node:path'
+import { COMPOSE_OVERRIDES, ENV_FILE_VARIABLES, UNSET_VARIABLES } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isWithin } from '../../../lib/domain/compose/names.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
@@ -21,15 +22,12 @@ export interface Inputs {
 
 type MissingInputs = Omit<Inputs, 'unset'>
 
-const OVERRIDES = 'flotilla.dev/compose-overrides'
-const VARIABLES = 'flotilla.dev/compose-env-file-variables'
-const UNSET = 'flotilla.dev/compose-unset-variables'
 const MAX_NAMED = 5
 
 export function readInputs({ own, mountRecord }: ProjectState): Inputs {
   const holder = own.map(({ object }) => object).find(isIsolationPolicy) ?? mountRecord
   const read = (key: string): string[] => holder?.metadata.annotations?.[key]?.split('\n') ?? []
-  return { overrides: read(OVERRIDES), variables: read(VARIABLES), unset: read(UNSET) }
+  return { overrides: read(COMPOSE_OVERRIDES), variables: read(ENV_FILE_VARIABLES), unset: read(UNSET_VARIABLES) }
 }
 
 /** An apply without an env file, as from CI, keeps the recorded variables, so that the next checkout is checked too. */
@@ -47,18 +45,18 @@ export function listInputs(project: ComposeProject, state: ProjectState, isParti
 
 export function annotateInputs({ overrides, variables, unset }: Inputs): Record<string, string> {
   return {
-    ...(overrides.length > 0 && { [OVERRIDES]: overrides.join('\n') }),
-    ...(variables.length > 0 && { [VARIABLES]: variables.join('\n') }),
-    ...(unset.length > 0 && { [UNSET]: unset.join('\n') }),
+    ...(overrides.length > 0 && { [COMPOSE_OVERRIDES]: overrides.join('\n') }),
+    ...(variables.length > 0 && { [ENV_FILE_VARIABLES]: variables.join('\n') }),
+    ...(unset.length > 0 && { [UNSET_VARIABLES]: unset.join('\n') }),
   }
 }
 
 export function withInputs(object: ApiObject, inputs: Inputs): ApiObject {
   if (!isIsolationPolicy(object)) return object
   const {
-    [OVERRIDES]: _overrides,
-    [VARIABLES]: _variables,
-    [UNSET]: _unset,
+    [COMPOSE_OVERRIDES]: _overrides,
+    [ENV_FILE_VARIABLES]: _variables,
+    [UNSET_VARIABLES]: _unset,
     ...others
   } = object.metadata.annotations ?? {}
   return { ...object, metadata: { ...object.metadata, annotations: { ...others, ...annotateInputs(inputs) } } }

@@ -2,15 +2,10 @@
 import { existsSync } from 'node:fs'
 import { basename } from 'node:path'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordsAt } from '../../../crds/kind/record.ts'
-import {
-  namespaceName,
-  PROJECT_LABEL,
-  SERVICE_LABEL,
-  serviceLabels,
-  toObjectName,
-} from '../../../lib/domain/compose/names.ts'
+import { namespaceName, SERVICE_LABEL, serviceLabels, toObjectName } from '../../../lib/domain/compose/names.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import type { Listed } from '../../cli/objects/atomic/references.ts'
 import type { ComposeProject } from '../schema.ts'

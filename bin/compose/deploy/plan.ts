@@ -1,5 +1,6 @@
 /** Compares a mapped project with the fleet's state: what to apply, to replace and to delete. Pure. */
 
+import { RECREATION } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
@@ -9,7 +10,7 @@ import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
 import type { Listed } from '../../cli/objects/atomic/references.ts'
 import type { MappedService, ServiceDependency } from '../mapping/result.ts'
 import { countReplicas, hasNoCompletions } from '../service-state.ts'
-import { RECREATION, readConfigHash, readTemplateAnnotation, withTemplateAnnotation } from './config-hash.ts'
+import { readConfigHash, readTemplateAnnotation, withTemplateAnnotation } from './config-hash.ts'
 import { listReruns, needsNewJob, withReruns } from './reruns.ts'
 import { isServiceWorkload, objectKey, type ProjectState, podLabels, serviceName } from './state.ts'
 import type { WaitLimits } from './wait-limits.ts'

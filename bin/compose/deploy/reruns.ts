@@ -1,6 +1,7 @@
 /** Decides which exited containers of an unchanged service an apply runs again. Pure. */
+
+import { DATA_REPLACED_AT } from '../../../crds/keys/volumes.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { DATA_REPLACED_AT } from '../../../crds/machine/volume-directories.ts'
 import { transferOperation } from '../../../crds/machine/volume-transfer.ts'
 import { CLAIMS, PODS, TRANSFERS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'

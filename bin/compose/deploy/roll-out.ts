@@ -1,8 +1,9 @@
 /** Writes a checked plan: each service as soon as its dependencies allow, and independent ones concurrently. */
 
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { PODS } from '../../../lib/client/resources.ts'
-import { PROJECT_LABEL, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
+import { SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import { mayFailOver } from '../../../lib/domain/workloads/compose-failover.ts'
 import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'

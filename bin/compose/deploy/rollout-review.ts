@@ -1,10 +1,11 @@
 /** Checks that the new containers of services can start, before an old one stops. The server is the judge. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { STAND_IN_NAMESPACE } from '../../../crds/kubernetes/compose-labels.ts'
 import { CLAIMS, PODS } from '../../../lib/client/resources.ts'
-import { type Labels, PROJECT_LABEL, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
+import { type Labels, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import {
   type Rollout,
   type RolloutQuery,

@@ -1,4 +1,6 @@
 /** Applies the flags of `compose up` that choose services, and decide which of them are recreated. Pure. */
+
+import { CONFIG_HASH } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { CLAIMS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
@@ -8,7 +10,7 @@ import type { MappedProject, MappedService } from '../mapping/result.ts'
 import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject, ProjectOutline } from '../schema.ts'
 import { readAppliedManifests } from './applied.ts'
-import { CONFIG_HASH, withConfigHashes, withTemplateAnnotation } from './config-hash.ts'
+import { withConfigHashes, withTemplateAnnotation } from './config-hash.ts'
 import type { DesiredProject, DesiredService } from './plan.ts'
 import { isServiceWorkload, type ProjectState, podTemplate, serviceName } from './state.ts'
 import { readWaitLimits } from './wait-limits.ts'

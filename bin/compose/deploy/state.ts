@@ -1,8 +1,8 @@
 /** Reads what the fleet has in a project's namespace. */
 
+import { ONE_OFF_LABEL, PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
-import { ONE_OFF_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Deployment, Job, Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import {
   CLAIMS,
@@ -21,13 +21,7 @@ import {
   STATEFUL_SETS,
   TRANSFERS,
 } from '../../../lib/client/resources.ts'
-import {
-  type Labels,
-  namespaceName,
-  PROJECT_LABEL,
-  projectLabels,
-  SERVICE_LABEL,
-} from '../../../lib/domain/compose/names.ts'
+import { type Labels, namespaceName, projectLabels, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import { hasSameContent } from '../../../lib/domain/history/content.ts'
 import { listObjects, readObjectIfExists } from '../../cli/client/objects.ts'
 import type { Listed } from '../../cli/objects/atomic/references.ts'

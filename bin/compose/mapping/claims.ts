@@ -1,6 +1,7 @@
 /** Builds the project's PersistentVolumeClaims. Pure. */
+
+import { SAME_MACHINE_AS } from '../../../crds/keys/volumes.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { SAME_MACHINE_AS } from '../../../crds/machine/volume-directories.ts'
 import { namespaceName, projectLabels, toObjectName } from '../../../lib/domain/compose/names.ts'
 import type { Findings } from './findings.ts'
 import type { MappingInput } from './input.ts'

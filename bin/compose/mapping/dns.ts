@@ -1,15 +1,11 @@
 /** Makes the names of a service resolve, and maps its own resolver settings. Pure. */
 import { isIP } from 'node:net'
+import { SHARED_NETWORKS } from '../../../crds/keys/compose.ts'
+import { ALL_PORTS, SERVICE_ALIASES } from '../../../crds/keys/network.ts'
+import { DOCKER_DNS, OWN_NAMES } from '../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import {
-  ALL_PORTS,
-  checkServiceAlias,
-  DOCKER_DNS,
-  OWN_NAMES,
-  SERVICE_ALIASES,
-} from '../../../crds/kubernetes/docker-annotations.ts'
+import { checkServiceAlias } from '../../../crds/kubernetes/docker-annotations.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
-import { SHARED_NETWORKS } from '../../../crds/kubernetes/shared-networks.ts'
 import { workloadName } from '../../../lib/domain/compose/names.ts'
 import { objectMetadata, type PodFields, type ServiceContext, type ServicePart } from './context.ts'
 import { formatSharedNetworks, listNetworks } from './network-members.ts'

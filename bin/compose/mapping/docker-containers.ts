@@ -1,5 +1,5 @@
 /** Requests Docker's init, tmpfs mounts and file owners, for which a pod has no fields. Pure. */
-import { DOCKER_INIT, FILE_OWNERS, TMPFS } from '../../../crds/kubernetes/docker-annotations.ts'
+import { DOCKER_INIT, FILE_OWNERS, TMPFS } from '../../../crds/keys/workloads.ts'
 import { formatFileAccess } from '../../../crds/kubernetes/docker-mounts.ts'
 import { type ServiceContext, type ServicePart, useDockerContainers } from './context.ts'
 import type { ResolvedMount } from './storage.ts'

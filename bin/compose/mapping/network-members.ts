@@ -2,6 +2,8 @@
  * Selects the members of a network. As in Docker, projects share a network by its name. Any user can label a pod, but
  * cannot choose the name or the labels of its namespace, so other projects are also selected by those. Pure.
  */
+
+import { EXTERNAL_NETWORK_PREFIX, NETWORK_PREFIX } from '../../../crds/keys/compose.ts'
 import type { Selector } from '../../../crds/kind/label-selector.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { type Labels, namespaceName, projectLabels, toObjectName } from '../../../lib/domain/compose/names.ts'
@@ -43,11 +45,11 @@ export function listNetworks(project: ComposeProject, keys = Object.keys(project
 }
 
 function keyLabel(key: string): Labels {
-  return { [`network.flotilla.dev/${toObjectName(key)}`]: 'true' }
+  return { [NETWORK_PREFIX + toObjectName(key)]: 'true' }
 }
 
 function nameLabel({ name }: Network): Labels {
-  return { [`external-network.flotilla.dev/${toObjectName(name)}`]: 'true' }
+  return { [EXTERNAL_NETWORK_PREFIX + toObjectName(name)]: 'true' }
 }
 
 /** Selects the members within the project. */

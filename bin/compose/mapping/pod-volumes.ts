@@ -1,7 +1,7 @@
 /** Turns a service's resolved mounts into the volumes of its pod and the Secrets of its uploaded files. Pure. */
 import { createHash } from 'node:crypto'
+import { FILL_FROM_IMAGE } from '../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { FILL_FROM_IMAGE } from '../../../crds/kubernetes/docker-annotations.ts'
 import { toObjectName } from '../../../lib/domain/compose/names.ts'
 import type { PodVolume, ServiceContext, ServicePart, VolumeMount } from './context.ts'
 import { toByteQuantity } from './resources.ts'

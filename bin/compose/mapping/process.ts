@@ -1,6 +1,6 @@
 /** Maps what a container runs: its image, arguments, environment, health check and hooks. Pure. */
 
-import { IMAGE_HEALTH_CHECK } from '../../../crds/kubernetes/docker-annotations.ts'
+import { IMAGE_HEALTH_CHECK } from '../../../crds/keys/workloads.ts'
 import { configKey, environmentName } from '../../../crds/kubernetes/shared/names.ts'
 import { type CommandKey, secretArgumentName } from '../../../lib/domain/workloads/secret-arguments.ts'
 import { refreshIntervalMs } from '../images/pull-policy.ts'

@@ -1,5 +1,5 @@
 /** Maps `restart` and `deploy.restart_policy`. Pure. */
-import { RESTART_POLICY } from '../../../crds/kubernetes/docker-annotations.ts'
+import { RESTART_POLICY } from '../../../crds/keys/workloads.ts'
 import type { ServiceContext, ServicePart } from './context.ts'
 
 export interface RestartPolicy {

@@ -1,5 +1,5 @@
 /** Maps a service's user, privileges and kernel namespaces. Pure. */
-import { RUN_AS_USER } from '../../../crds/kubernetes/docker-annotations.ts'
+import { RUN_AS_USER } from '../../../crds/keys/workloads.ts'
 import { matchesSysctl, SAFE_SYSCTLS, sysctlNamespace } from '../../../crds/kubernetes/pod/sysctls.ts'
 import {
   type ContainerFields,

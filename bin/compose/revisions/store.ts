@@ -1,8 +1,9 @@
 /** Keeps a project's history in one Secret, where every checkout finds it and the role `view` cannot read it. */
 import { gunzipSync, gzipSync } from 'node:zlib'
+import { ROLLBACK_IMAGES } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
-import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../../crds/kubernetes/compose-labels.ts'
+import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
 import { SECRETS } from '../../../lib/client/resources.ts'
 import { projectLabels } from '../../../lib/domain/compose/names.ts'
 import { toImageUser } from '../../../lib/domain/images/usage.ts'

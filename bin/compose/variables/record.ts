@@ -1,9 +1,8 @@
 /** Remembers which environment variables had a value when a service was taken down. Only names are stored. Pure. */
+
+import { SET_VARIABLES } from '../../../crds/keys/compose.ts'
 import { isServiceWorkload, type ProjectState, serviceName } from '../deploy/state.ts'
 import { readSettings } from './settings.ts'
-
-/** An annotation of the mount record, with lines of the form `SERVICE=VARIABLE`. */
-const SET_VARIABLES = 'flotilla.dev/compose-set-variables'
 
 /** `services` are label values. */
 export function annotateSetVariables(state: ProjectState, services: readonly string[]): Record<string, string> {

@@ -1,8 +1,8 @@
 /** Reads a service's settings back from its objects, so that the deployed and the new ones can be compared. Pure. */
 
+import { RUN_AS_USER } from '../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../crds/kind/record.ts'
-import { RUN_AS_USER } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isOfType, SERVICES } from '../../../lib/client/resources.ts'
 import { isSecretArgumentName } from '../../../lib/domain/workloads/secret-arguments.ts'

@@ -1,11 +1,10 @@
 /** The items about hardware and installation. */
+
+import { ALLOW_OVERLAP_ANNOTATION } from '../../../crds/keys/network.ts'
 import { overlap, parseRange } from '../../../crds/subnet/ipv4-range.ts'
-import {
-  ALLOW_OVERLAP_ANNOTATION,
-  publishedServiceRange,
-  SERVICE_RANGE_OVERLAP,
-} from '../../../crds/subnet/service-range.ts'
+import { publishedServiceRange, SERVICE_RANGE_OVERLAP } from '../../../crds/subnet/service-range.ts'
 import { readSubnets } from '../../../lib/domain/network/subnet-network.ts'
+
 // biome-ignore lint/correctness/useImportExtensions: the rule expects the extension of the declaration file
 import { findSupportProblem } from '../../../lib/os/node-support.mjs'
 import type { Facts } from '../facts.ts'

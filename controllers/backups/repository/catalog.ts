@@ -7,11 +7,11 @@ import {
   backupTimeMs,
   ClaimTemplate,
   CopyReference,
-  IMPORTED,
   isFinished,
   parseSourceKey,
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
+import { IMPORTED_SNAPSHOT } from '../../../crds/keys/backups.ts'
 import { decodeTag, FIRST_PASS, SERVER_SOURCE, type Snapshot } from '../../../lib/domain/restic/snapshots.ts'
 import { SnapshotConfirmation, Verdict } from '../../../lib/domain/restic/verdicts.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
@@ -158,7 +158,7 @@ function describeBackups(valid: readonly Snapshot[], records: readonly Backup[],
     const metadata = {
       name: backupNamePrefix(source) + snapshot.id,
       namespace: source.namespace,
-      annotations: { ...record?.metadata.annotations, [IMPORTED]: snapshot.id },
+      annotations: { ...record?.metadata.annotations, [IMPORTED_SNAPSHOT]: snapshot.id },
     }
     const spec = { source: { kind: source.kind, name: source.name } }
     return [{ apiVersion: VolumeBackup.apiVersion, kind: VolumeBackup.kind, metadata, spec, status }]

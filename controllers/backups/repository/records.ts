@@ -1,12 +1,7 @@
 /** Keeps the completed VolumeBackups equal to the catalog. It only reads the repository, and takes no lock. */
 import * as z from 'zod'
-import {
-  backupSourceKey,
-  IMPORTED,
-  isFinished,
-  UNIT_BACKUP_NAMESPACE,
-  VolumeBackup,
-} from '../../../crds/backup/volume-backup.ts'
+import { backupSourceKey, isFinished, UNIT_BACKUP_NAMESPACE, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import { IMPORTED_SNAPSHOT } from '../../../crds/keys/backups.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { parseResult } from '../../../lib/domain/restic/output.ts'
 import { restic } from '../../../lib/domain/restic/run.ts'
@@ -22,7 +17,9 @@ const Statistics = z.object({ total_size: z.number() })
 export async function syncRecords(session: Session): Promise<Catalog> {
   const { client, backups, signal } = session
   // Read first: a backup that finishes during the listing must not be taken for one whose snapshot is gone.
-  const settled = backups.list().filter((record) => isFinished(record) || record.metadata.annotations?.[IMPORTED])
+  const settled = backups
+    .list()
+    .filter((record) => isFinished(record) || record.metadata.annotations?.[IMPORTED_SNAPSHOT])
   const observation = await observe(session)
   const { backups: valid, unsavedVerdicts } = observation.catalog
   const desired = valid.map((backup) => placeRecord(backup, session))
@@ -42,7 +39,7 @@ export async function syncRecords(session: Session): Promise<Catalog> {
 }
 
 function recordKey({ metadata, status }: Backup): string {
-  return `${metadata.namespace}/${status?.snapshotID ?? metadata.annotations?.[IMPORTED]}`
+  return `${metadata.namespace}/${status?.snapshotID ?? metadata.annotations?.[IMPORTED_SNAPSHOT]}`
 }
 
 /** The backups of a deleted namespace are mirrored where tenants cannot see them. */

@@ -2,20 +2,19 @@
 import { createHash } from 'node:crypto'
 import { backupNamePrefix, parseSourceKey } from '../../../crds/backup/volume-backup.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { REMOVED_MACHINE } from '../../../crds/keys/machines.ts'
+import { REQUESTED_BY, SOLE_REQUEST } from '../../../crds/keys/volumes.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import { isDraining, withDrain, withoutDrain } from '../../../crds/machine/drain.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { SOLE_REQUEST, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../../lib/client/client.ts'
 import type { Requests } from '../../../lib/client/transport.ts'
 import type { ControllerDeps } from '../../../lib/controller/controller.ts'
-import { isMovingVolumes, REQUESTED_BY, requestKey, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
+import { isMovingVolumes, requestKey, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
 import { deleteMember } from '../../../lib/domain/server-api/member-requests.ts'
 import { type Action, fail, type Progress } from './steps.ts'
-
-/** Lease annotation: the UID of a Machine that is being deleted. The Lease is deleted once that Machine is gone. */
-export const REMOVED_MACHINE = 'flotilla.dev/removed-machine'
 
 interface Context extends Pick<ControllerDeps, 'events'> {
   readonly client: ApiWriter & Requests

@@ -7,6 +7,8 @@
 import type { DNSName } from '../../../crds/dns/dns-name.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
+import { REMOVED_MACHINE } from '../../../crds/keys/machines.ts'
+import { REQUESTED_BY } from '../../../crds/keys/volumes.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
@@ -22,14 +24,13 @@ import {
   activeRequest,
   hasActiveRequest,
   isMovingVolumes,
-  REQUESTED_BY,
   requestKey,
 } from '../../../lib/domain/machines/drain-request.ts'
 import { readMembers } from '../../../lib/domain/server-api/member-requests.ts'
 import { machineOfPod } from '../../../lib/domain/workloads/pod-state.ts'
 import { findDnsWait } from '../../dns-names/departure.ts'
 import type { VolumeTransfersOptions } from '../../volume-transfer/index.ts'
-import { apply, REMOVED_MACHINE } from './apply.ts'
+import { apply } from './apply.ts'
 import { plan } from './plan.ts'
 import type { Observed, ObservedEtcd, ObservedImages } from './steps.ts'
 

@@ -1,5 +1,7 @@
 /** The step that moves a machine's data: one application at a time in the whole fleet, until it is available. Pure. */
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { REBOOT_LOCK_ANNOTATION } from '../../../crds/keys/machines.ts'
+import { REQUESTED_BY } from '../../../crds/keys/volumes.ts'
 import type { DrainMove, DrainRequest } from '../../../crds/machine/drain-fields.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import {
@@ -9,13 +11,7 @@ import {
   transferTarget,
   type VolumeTransfer,
 } from '../../../crds/machine/volume-transfer.ts'
-import {
-  hasActiveRequest,
-  REQUESTED_BY,
-  requestKey,
-  requestStatus,
-} from '../../../lib/domain/machines/drain-request.ts'
-import { REBOOT_LOCK_ANNOTATION } from '../../update/reboot-lock.ts'
+import { hasActiveRequest, requestKey, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
 import { listRemaining } from './applications.ts'
 import { checkFailovers } from './kept-data.ts'
 import { listStayingReplicas } from './staying-replicas.ts'

@@ -6,6 +6,8 @@
  * the scheduler places the pod ahead of all pods of lower priority. Evictions go through the API, which enforces
  * disruption budgets.
  */
+
+import { PREEMPTION_ANNOTATION } from '../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { Pod, PodDisruptionBudget } from '../../../crds/kubernetes/index.ts'
 import { isApiError, writeUnlessChanged } from '../../../lib/client/api-error.ts'
@@ -14,7 +16,6 @@ import { createInformer, type Informer, keyOf, namespaceOf } from '../../../lib/
 import { type ControllerDeps, createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { budgetSelects, canIgnoreBudget } from '../../../lib/domain/workloads/disruption.ts'
-import { PREEMPTION_ANNOTATION } from '../../../lib/domain/workloads/disruption-target.ts'
 import { isActive, machineOfPod } from '../../../lib/domain/workloads/pod-state.ts'
 import { aborted, systemClock } from '../../../lib/time/clock.ts'
 import { SCHEDULER_EVENT, setNomination } from '../apply-to-pod.ts'

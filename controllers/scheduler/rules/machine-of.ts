@@ -1,3 +1,4 @@
+import { MACHINE_OF } from '../../../crds/keys/workloads.ts'
 import {
   type Cluster,
   createRule,
@@ -30,7 +31,7 @@ export const machineOf = createRule<readonly string[]>({
       peers && {
         rejects: (host) => !peers.every((peer) => placed.hostsOf(peer).has(host)),
         explain: (host) =>
-          explainMissingPeer(peers, host, placed, cluster, isPod(request) ? 'flotilla.dev/machine-of: ' : 'MachineOf='),
+          explainMissingPeer(peers, host, placed, cluster, isPod(request) ? `${MACHINE_OF}: ` : 'MachineOf='),
       }
     )
   },

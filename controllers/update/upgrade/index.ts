@@ -5,14 +5,9 @@
 
 import { hostname } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
+import { UPGRADE_FINALIZER } from '../../../crds/keys/machines.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
-import {
-  isFinished,
-  UPGRADE_FINALIZER,
-  UPGRADE_NAME,
-  Upgrade,
-  type UpgradeStatus,
-} from '../../../crds/upgrade/upgrade.ts'
+import { isFinished, UPGRADE_NAME, Upgrade, type UpgradeStatus } from '../../../crds/upgrade/upgrade.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
 import { distinctChanges, type Informer } from '../../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../../lib/controller/controller.ts'

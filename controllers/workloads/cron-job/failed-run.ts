@@ -1,20 +1,12 @@
 /** Remembers a CronJob's last failed run when its Job does not remain as evidence. Pure. */
-import * as z from 'zod'
+
+import type { ValueOf } from '../../../crds/keys/json/key.ts'
+import { FailedRunJson } from '../../../crds/keys/json/workloads.ts'
 import type { CronJob, Job } from '../../../crds/kubernetes/index.ts'
 import { conditionOf } from '../job/observed.ts'
 import { computeHash } from '../shared/template-hash.ts'
 
-/** Holds a `FailedRun` as JSON. A CronJob's status has no field for it, and some clients reject unknown fields. */
-export const LAST_FAILED_RUN = 'flotilla.dev/last-failed-run'
-
-const FailedRun = z.object({
-  job: z.string(),
-  createdAt: z.string(),
-  reason: z.string(),
-  message: z.string(),
-  containersHash: z.string(),
-})
-export type FailedRun = z.output<typeof FailedRun>
+export type FailedRun = ValueOf<typeof FailedRunJson>
 
 const REPLACED = {
   reason: 'Replaced',
@@ -31,14 +23,6 @@ export function hashContainers(spec: CronJob['spec']['jobTemplate']['spec']): st
     env,
   ])
   return computeHash(JSON.stringify(programs))
-}
-
-export function readFailedRun({ metadata }: Readonly<CronJob>): FailedRun | undefined {
-  try {
-    return FailedRun.parse(JSON.parse(metadata.annotations?.[LAST_FAILED_RUN] ?? ''))
-  } catch {
-    return undefined
-  }
 }
 
 /** The run to record, or undefined once a later one has succeeded. `replaced` are the Jobs about to be stopped. */
@@ -58,7 +42,7 @@ export function lastFailedRun(
     ]
   })
   const succeededMs = Date.parse(cronJob.status?.lastSuccessfulTime ?? '') || 0
-  const [newest] = [readFailedRun(cronJob) ?? [], runs]
+  const [newest] = [FailedRunJson.read(cronJob) ?? [], runs]
     .flat()
     .toSorted((a, b) => Date.parse(b.createdAt) - Date.parse(a.createdAt))
   return newest && Date.parse(newest.createdAt) >= succeededMs ? newest : undefined

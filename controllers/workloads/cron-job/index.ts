@@ -2,6 +2,8 @@
  * The CronJob controller: creates Jobs on a schedule and prunes their history. A Job is named after its scheduled minute,
  * so a controller that crashes cannot start the same run twice.
  */
+
+import { LAST_FAILED_RUN } from '../../../crds/keys/workloads.ts'
 import { CronJob, Job } from '../../../crds/kubernetes/index.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import type { EventDetails } from '../../../lib/controller/events.ts'
@@ -11,7 +13,7 @@ import { finalCondition } from '../job/observed.ts'
 import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import type { Source } from '../shared/dependents.ts'
 import { timestamp } from '../shared/values.ts'
-import { LAST_FAILED_RUN, lastFailedRun } from './failed-run.ts'
+import { lastFailedRun } from './failed-run.ts'
 import { plan, SCHEDULED } from './plan.ts'
 
 export interface CronJobOptions extends WorkloadOptions {

@@ -1,8 +1,9 @@
 /** Decides which ReplicaSets a Deployment creates, updates and deletes. Pure. */
 
+import { EXITS } from '../../../crds/keys/workloads.ts'
 import type { Deployment, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
-import { EXITS, listExits, recordExits } from '../../../lib/domain/workloads/exits.ts'
+import { listExits, recordExits } from '../../../lib/domain/workloads/exits.ts'
 import { ownerReference } from '../../../lib/domain/workloads/owner-references.ts'
 import { computeHash, isSameTemplate, normalizeTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
 import { byAge } from '../shared/values.ts'

@@ -1,8 +1,9 @@
 /** The rules by which the Job of a Compose service differs from others: only a container's own exit counts. Pure. */
+
+import { RESTART_POLICY, START_EXITED } from '../../../crds/keys/workloads.ts'
 import { isServiceObject } from '../../../crds/kubernetes/compose-labels.ts'
-import { listAnnotation, RESTART_POLICY } from '../../../crds/kubernetes/docker-annotations.ts'
+import { listAnnotation } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
-import { START_EXITED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { findDisruptionTarget } from '../../../lib/domain/workloads/disruption-target.ts'
 import { hasExitedByItself, isInterruption } from '../../../lib/domain/workloads/exits.ts'
 import { isTracked } from './tracking-finalizer.ts'

@@ -3,6 +3,7 @@
  * written conditionally on the version that it was computed from, so no pod is counted twice.
  */
 
+import { CRON_JOB_NAME } from '../../../crds/keys/workloads.ts'
 import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { Job, Pod } from '../../../crds/kubernetes/index.ts'
@@ -12,7 +13,6 @@ import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import type { EventDetails } from '../../../lib/controller/events.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
-import { CRON_JOB_NAME } from '../../../lib/domain/workloads/owner-chain.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import {
   type Context,

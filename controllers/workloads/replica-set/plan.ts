@@ -1,5 +1,6 @@
 /** Decides how many pods a ReplicaSet or ReplicationController creates, which it deletes, and its status. Pure. */
 
+import { REPLACE_ANNOTATION } from '../../../crds/keys/workloads.ts'
 import type { Selector } from '../../../crds/kind/label-selector.ts'
 import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import { countCompleted, hasExitedByItself, listExits, recordExits } from '../../../lib/domain/workloads/exits.ts'
@@ -9,7 +10,6 @@ import {
   awaitsReplacement,
   isAbandoned,
   isDisplaced,
-  REPLACE_ANNOTATION,
   remainingWarmUpMs,
 } from '../../../lib/domain/workloads/replacement.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'

@@ -1,6 +1,8 @@
 /** Decides which pods a StatefulSet creates and deletes next, and its status. Pure. */
+
+import { PRIMARY_ANNOTATION } from '../../../crds/keys/backups.ts'
 import type { Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
-import { isPrimary, PRIMARY_ANNOTATION } from '../../../crds/kubernetes/replicated-claims.ts'
+import { isPrimary } from '../../../crds/kubernetes/replicated-claims.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import { countCompleted, listExits, type ReplicaExit, recordExits } from '../../../lib/domain/workloads/exits.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'

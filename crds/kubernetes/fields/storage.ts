@@ -1,6 +1,7 @@
 /** The fields of claims, PersistentVolumes and StorageClasses. controllers/persistent-volumes binds and provisions them. */
+
+import { DIRECTORY_PROVISIONER } from '../../keys/volumes.ts'
 import { type Json, recordAt } from '../../kind/record.ts'
-import { DIRECTORY_PROVISIONER } from '../../machine/volume-directories.ts'
 import { STORAGE_DRIVERS } from '../pod/unsupported.ts'
 import { LABEL_SELECTOR, NODE_SELECTOR, TEMPLATE_METADATA } from './shared.ts'
 import { type Field, type FieldTable, honored, honoredExcept, honoredWithNote, ignored, object } from './table.ts'

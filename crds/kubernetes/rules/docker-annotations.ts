@@ -1,27 +1,26 @@
 /** Validates the values of the annotations in ../docker-annotations.ts. */
-import type { ApiObject, Path, Violation } from '../../kind/kind.ts'
-import { type Json, recordAt, recordsAt } from '../../kind/record.ts'
+
+import { SHARED_NETWORKS } from '../../keys/compose.ts'
+import type { Annotated } from '../../keys/json/key.ts'
+import { SERVICE_ALIASES } from '../../keys/network.ts'
 import {
-  type Annotated,
-  checkServiceAlias,
   DOCKER_DNS,
   DOCKER_INIT,
   FILE_OWNERS,
   FILL_FROM_IMAGE,
   IMAGE_HEALTH_CHECK,
-  listAnnotation,
   OWN_NAMES,
-  parseHealthCheckTiming,
-  parseRetryLimit,
   RESTART_POLICY,
   RUN_AS_USER,
-  SERVICE_ALIASES,
   START_ON_ATTACH,
   TMPFS,
-} from '../docker-annotations.ts'
+} from '../../keys/workloads.ts'
+import type { ApiObject, Path, Violation } from '../../kind/kind.ts'
+import { type Json, recordAt, recordsAt } from '../../kind/record.ts'
+import { checkServiceAlias, listAnnotation, parseHealthCheckTiming, parseRetryLimit } from '../docker-annotations.ts'
 import { checkFileOwners, checkTmpfs } from '../docker-mounts.ts'
 import { forbidden } from '../shared/violations.ts'
-import { readSharedNetworks, SHARED_NETWORKS } from '../shared-networks.ts'
+import { readSharedNetworks } from '../shared-networks.ts'
 
 /** Every machine stores the addresses of a Service once for each alias. */
 const MAX_ALIASES = 64

@@ -15,10 +15,6 @@ export const BOOTSTRAPPERS_GROUP = 'system:bootstrappers'
 export const MACHINE_BOOTSTRAPPERS_GROUP = `${BOOTSTRAPPERS_GROUP}:flotilla:machines`
 export const SERVER_BOOTSTRAPPERS_GROUP = `${BOOTSTRAPPERS_GROUP}:flotilla:servers`
 
-export const MACHINE_SIGNER = 'flotilla.dev/machine'
-/** Signs the one-hour certificate with which a joining server fetches the servers' shared secrets. */
-export const SERVER_SIGNER = 'flotilla.dev/server'
-
 const NAME_PREFIX = 'bootstrap-token-'
 const ALPHABET = 'abcdefghijklmnopqrstuvwxyz0123456789'
 

@@ -4,21 +4,13 @@
  */
 
 import * as z from 'zod'
+import { CA_ROTATION_TYPE } from '../../../crds/keys/access.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Secret } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 
 export const CA_ROTATION_NAMESPACE = 'kube-system'
 export const CA_ROTATION_SECRET = 'flotilla-authority'
-/** On that Secret: `true` allows finishing while machines still use the old CA. */
-export const FORCE_FINISH_ANNOTATION = 'flotilla.dev/force-finish'
-const TYPE = 'flotilla.dev/authority'
-
-/**
- * Machine annotation: key hashes of the CAs that the agent should trust. The first one should sign its certificate. The
- * agent reports its actual state in `status.authorities`.
- */
-export const AUTHORITIES_ANNOTATION = 'flotilla.dev/authorities'
 
 /**
  * In order: rotation requested; all servers trust the new CA; it signs client certificates; servers present
@@ -71,7 +63,7 @@ export function buildCaRotationSecret(replacement: CaRotation): Secret {
     apiVersion: 'v1',
     kind: 'Secret',
     metadata: { name: CA_ROTATION_SECRET, namespace: CA_ROTATION_NAMESPACE },
-    type: TYPE,
+    type: CA_ROTATION_TYPE,
     data: encodeCaRotation(replacement),
   }
 }

@@ -1,9 +1,11 @@
+import { USER_TOKEN_TYPE } from '../../../crds/keys/access.ts'
+import { RECEIVER_SECRET_TYPE } from '../../../crds/keys/server.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 
 const CREDENTIAL_TYPES: ReadonlySet<unknown> = new Set([
   'bootstrap.kubernetes.io/token',
-  'flotilla.dev/notification-receiver',
-  'flotilla.dev/user-token',
+  RECEIVER_SECRET_TYPE,
+  USER_TOKEN_TYPE,
   'kubernetes.io/service-account-token',
 ])
 

@@ -2,6 +2,8 @@
  * The fleet-wide security settings. They are annotations of the namespace kube-system, which cannot be deleted, is part
  * of every backup, and can be read by every component.
  */
+
+import { LEGACY_CLIENTS_ANNOTATION, SECURE_DEFAULTS_ANNOTATION } from '../../../crds/keys/access.ts'
 import type { Metadata } from '../../../crds/kind/kind.ts'
 
 export interface SettingsNamespace {
@@ -9,9 +11,6 @@ export interface SettingsNamespace {
 }
 
 export const SETTINGS_NAMESPACE = 'kube-system'
-/** `allowed`, which is the default, or `denied`. */
-export const LEGACY_CLIENTS_ANNOTATION = 'flotilla.dev/legacy-clients'
-const SECURE_DEFAULTS_ANNOTATION = 'flotilla.dev/secure-defaults'
 
 /** The initial settings of a fleet from `flotilla machine init`. */
 export const SECURE_SETTINGS = { [SECURE_DEFAULTS_ANNOTATION]: 'true', [LEGACY_CLIENTS_ANNOTATION]: 'denied' } as const

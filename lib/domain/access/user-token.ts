@@ -3,17 +3,11 @@
  */
 
 import type { TokenHolder } from '../../../crds/access/identity.ts'
+import { CREATOR_ANNOTATION, REVOCATION_FINALIZER, USER_TOKEN_TYPE } from '../../../crds/keys/access.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Secret } from '../../../crds/kubernetes/index.ts'
 import { createTokenFormat, hashOf, isEqualConstantTime, TOKEN_NAMESPACE, type TokenParts } from './bootstrap-token.ts'
 
-export const USER_TOKEN_TYPE = 'flotilla.dev/user-token'
-/** When the CA certificate in the user's kubeconfig expires. The token itself does not. */
-export const CA_EXPIRY_ANNOTATION = 'flotilla.dev/ca-expiry'
-/** Keeps the Secret of a revoked token until the server has removed the access that depends on it. */
-export const REVOCATION_FINALIZER = 'flotilla.dev/revoke-access'
-/** On the Secret of a credential: the user token that created it, as `USER/SECRET`. Only the server sets it. */
-const CREATOR_ANNOTATION = 'flotilla.dev/created-with'
 const NAME_PREFIX = 'user-token-'
 /** Excludes colons, which are reserved for system identities. */
 const USER = /^[A-Za-z0-9][\w.@+-]{0,127}$/

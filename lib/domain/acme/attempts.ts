@@ -3,25 +3,12 @@
  * and users can read the error. An attempt is recorded before the CA is contacted, so a crash also counts. Pure.
  */
 import { createHash } from 'node:crypto'
-import * as z from 'zod'
+import { AcmeAttemptsJson } from '../../../crds/keys/json/acme.ts'
+import type { ValueOf } from '../../../crds/keys/json/key.ts'
 import type { Metadata } from '../../../crds/kind/kind.ts'
 import type { Settings } from './settings.ts'
 
-/** A JSON object that maps Secret names to attempts. */
-export const ATTEMPTS = 'flotilla.dev/certificates'
-
-const Attempt = z.object({
-  directory: z.string(),
-  /** A hash of the hosts and settings. Changing them resets the backoff. */
-  inputs: z.string(),
-  count: z.int().min(1),
-  retryAt: z.iso.datetime(),
-  /** From the CA's Retry-After header. It applies even if the inputs change. */
-  retryAfter: z.iso.datetime().optional(),
-  /** Absent while the order is in progress. */
-  error: z.string().optional(),
-})
-export type Attempt = z.infer<typeof Attempt>
+export type Attempt = ValueOf<typeof AcmeAttemptsJson>[string]
 
 export const FIRST_BACKOFF_MS = 60_000
 /** At most four attempts in the first hour, because public CAs limit failed validations. */
@@ -35,14 +22,8 @@ const DAILY_AFTER_ATTEMPTS = 125
 const DAY_MS = 24 * 3_600_000
 
 /** Ignores an annotation that was edited into something invalid. */
-export function readAttempts({ annotations }: Pick<Metadata, 'annotations'>): Map<string, Attempt> {
-  const text = annotations?.[ATTEMPTS]
-  if (text === undefined) return new Map()
-  try {
-    return new Map(Object.entries(z.record(z.string(), Attempt).parse(JSON.parse(text))))
-  } catch {
-    return new Map()
-  }
+export function readAttempts(metadata: Pick<Metadata, 'annotations'>): Map<string, Attempt> {
+  return new Map(Object.entries(AcmeAttemptsJson.read({ metadata }) ?? {}))
 }
 
 /** The attempt that waits longest among the Ingresses that share a Secret. */

@@ -1,7 +1,8 @@
 /** Calculates when a certificate is due for renewal. Pure. */
 import type { X509Certificate } from 'node:crypto'
+import { RENEW_AT } from '../../../crds/keys/ingress.ts'
 import { renewalDueMs } from '../../pki/certificates.ts'
-import { RENEW_AT, type TlsSecret } from '../ingress/acme.ts'
+import type { TlsSecret } from '../ingress/acme.ts'
 
 const SHORT_LIFETIME_MS = 10 * 86_400_000
 

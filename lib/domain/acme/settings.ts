@@ -1,14 +1,15 @@
 /** The fleet's ACME settings, read from the annotations of the IngressClass. Pure. */
-import { isCaBundle } from '../../../crds/kind/ca-bundle.ts'
-import type { Metadata } from '../../../crds/kind/kind.ts'
-import { splitPemCertificates } from '../../pki/certificates.ts'
+
 import {
   ACME_CA_BUNDLE,
   ACME_CREDENTIALS_VERSION,
   ACME_DIRECTORY,
   ACME_EAB_KEY_ID,
   ACME_EMAIL,
-} from '../ingress/acme.ts'
+} from '../../../crds/keys/ingress.ts'
+import { isCaBundle } from '../../../crds/kind/ca-bundle.ts'
+import type { Metadata } from '../../../crds/kind/kind.ts'
+import { splitPemCertificates } from '../../pki/certificates.ts'
 import { readZones, type Zone } from './zones.ts'
 
 export interface Settings {

@@ -1,29 +1,15 @@
 /** The DNS zones in which certificates are validated with DNS-01. Pure. */
 import { isIPv6 } from 'node:net'
-import * as z from 'zod'
+import { AcmeZonesJson } from '../../../crds/keys/json/acme.ts'
+import type { ValueOf } from '../../../crds/keys/json/key.ts'
 import type { Metadata } from '../../../crds/kind/kind.ts'
-import { ACME_ZONES, supportsHttpChallenge } from '../ingress/acme.ts'
+import { supportsHttpChallenge } from '../ingress/acme.ts'
 
-const Zone = z.object({
-  name: z.string(),
-  /** May contain `*`. */
-  namespaces: z.array(z.string()),
-  /** A delegated zone is not updated: its challenge names are CNAME records that point into another zone. */
-  provider: z.enum(['rfc2136', 'cloudflare', 'delegated']),
-  /** The `host:port` that accepts updates, or the URL of Cloudflare's API. */
-  server: z.string().default(''),
-  /** The servers that show the zone as the CA sees it. By default, the provider lists them. */
-  nameservers: z.array(z.string()).optional(),
-})
-export type Zone = z.infer<typeof Zone>
+export type Zone = ValueOf<typeof AcmeZonesJson>[number]
 
 /** Ignores an annotation that was edited into something invalid. */
-export function readZones({ annotations }: Pick<Metadata, 'annotations'> = {}): Zone[] {
-  try {
-    return z.array(Zone).parse(JSON.parse(annotations?.[ACME_ZONES] ?? '[]'))
-  } catch {
-    return []
-  }
+export function readZones(metadata: Pick<Metadata, 'annotations'> = {}): Zone[] {
+  return AcmeZonesJson.read({ metadata }) ?? []
 }
 
 export const isInDomain = (name: string, domain: string): boolean => `.${name}`.endsWith(`.${domain}`)

@@ -1,7 +1,8 @@
 /** Chooses the backup of a restore that names none, from the records of the owner's copies. Pure. */
 
 import { isReplicaBackup, replicaSeries } from '../../../crds/backup/replica-backups.ts'
-import { IMPORTED, type VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import type { VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import { IMPORTED_SNAPSHOT } from '../../../crds/keys/backups.ts'
 import { formatBytes } from '../../util/quantities.ts'
 import {
   type Copy,
@@ -90,7 +91,7 @@ function chooseNewest(backup: Backup, backups: readonly Backup[], copies: readon
 }
 
 function isImported({ metadata }: Backup): boolean {
-  return metadata.annotations?.[IMPORTED] !== undefined
+  return metadata.annotations?.[IMPORTED_SNAPSHOT] !== undefined
 }
 
 /** Takes the same arguments as `chooseDefaultBackup`. */

@@ -1,12 +1,7 @@
 /** Recognizes the backups of a volume that has probably lost its data: they are suddenly empty, or have replaced files. */
 import { isReplicaBackup } from '../../../crds/backup/replica-backups.ts'
 import type { VolumeBackup } from '../../../crds/backup/volume-backup.ts'
-
-/**
- * Set to "true" on a VolumeBackup whose data is intended, so that later backups are compared with that one, or on a
- * VolumeTransfer that is meant to restore such a backup.
- */
-export const ACCEPT_EMPTY = 'flotilla.dev/accept-empty'
+import { ACCEPT_EMPTY } from '../../../crds/keys/backups.ts'
 
 /** A database that starts on an empty volume creates some files, and the dump of an empty one has a header. */
 export const NEARLY_EMPTY_RATIO = 0.05

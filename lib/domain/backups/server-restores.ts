@@ -3,30 +3,17 @@
  * A PersistentVolume that the backup contained is marked with `RESTORED_FROM` instead, which agents of earlier releases
  * read.
  */
-import * as z from 'zod'
-import type { Metadata } from '../../../crds/kind/kind.ts'
 
-/** An annotation of `RESTORES_NAMESPACE`: the latest `Restore`s, as JSON. */
-export const RESTORES = 'flotilla.dev/restores'
+import { RestoresJson } from '../../../crds/keys/json/backups.ts'
+import type { Annotated, ValueOf } from '../../../crds/keys/json/key.ts'
+
 export const RESTORES_NAMESPACE = 'kube-system'
 
-const Restore = z.object({
-  time: z.string(),
-  /** The writes between these two revisions were lost. */
-  backupRevision: z.int(),
-  /** Set when the server first runs. */
-  resumedRevision: z.int().optional(),
-  /** The `toNameHash` of each image from before the restore that the server has had since. */
-  known: z.array(z.string()),
-})
-export type Restore = z.output<typeof Restore>
+export type Restore = ValueOf<typeof RestoresJson>[number]
 
-export function readRestores({ metadata }: { readonly metadata: Pick<Metadata, 'annotations'> }): Restore[] {
-  try {
-    return z.array(Restore).parse(JSON.parse(metadata.annotations?.[RESTORES] ?? '[]'))
-  } catch {
-    return [] // a damaged annotation is replaced by the next restore
-  }
+/** Ignores a damaged annotation, which the next restore replaces. */
+export function readRestores(namespace: Annotated): Restore[] {
+  return RestoresJson.read(namespace) ?? []
 }
 
 /** The latest restore that has lost the write with this store revision. */

@@ -1,9 +1,10 @@
 /** The names and labels of a Compose project's objects. Pure. */
 import { createHash } from 'node:crypto'
-import { MANAGED_BY, MANAGED_BY_LABEL, PROJECT_LABEL, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { checkLabelValue } from '../../../crds/kubernetes/shared/names.ts'
 
-export { PROJECT_LABEL, SERVICE_LABEL }
+export { SERVICE_LABEL }
 
 export type Labels = Readonly<Record<string, string>>
 

@@ -1,5 +1,6 @@
 /** Decides which failed VolumeTransfers still need attention. Pure. */
-import { affects, SUPERSEDED_BY, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { SUPERSEDED_BY_TRANSFER } from '../../../crds/keys/volumes.ts'
+import { affects, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 
 type Transfer = Readonly<VolumeTransfer>
 
@@ -10,7 +11,7 @@ export function wasRefused({ status }: Transfer): boolean {
 
 /** Whether the transfer failed after it had begun, and is not marked as superseded. */
 export function isOpenFailure(transfer: Transfer): boolean {
-  const isSuperseded = transfer.metadata.annotations?.[SUPERSEDED_BY] !== undefined
+  const isSuperseded = transfer.metadata.annotations?.[SUPERSEDED_BY_TRANSFER] !== undefined
   return transfer.status?.phase === 'Failed' && !wasRefused(transfer) && !isSuperseded
 }
 

@@ -1,5 +1,6 @@
 /** Which machines can use a PersistentVolume. */
 
+import { PINNED_TO, SHARED_PATH } from '../../../crds/keys/volumes.ts'
 import { selects } from '../../../crds/kind/label-selector.ts'
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { nodeLabels } from '../../../crds/kubernetes/node-labels.ts'
@@ -8,10 +9,6 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 type Affinity = NonNullable<PersistentVolume['spec']['nodeAffinity']>
 type Terms = NonNullable<Affinity['required']>['nodeSelectorTerms']
 
-/** Volume annotation: the machine of its DataCopy, if the node affinity also admits machines that lack the data. */
-export const PINNED_TO = 'flotilla.dev/pinned-to'
-/** Volume annotation: `true` declares that the path has the same data on every machine. */
-export const SHARED_PATH = 'flotilla.dev/shared-path'
 const NAME_KEYS: readonly string[] = ['metadata.name', 'kubernetes.io/hostname']
 
 export function isDeclaredShared({ metadata }: Readonly<PersistentVolume>): boolean {

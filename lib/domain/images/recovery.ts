@@ -1,6 +1,7 @@
 /** How a LoadedImage that a restored server has lost returns from a machine. docs/design/loaded-images.md has the reasons. */
 
 import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
+import { RECEIPT, RECOVERED } from '../../../crds/keys/images.ts'
 import type { Metadata } from '../../../crds/kind/kind.ts'
 
 /**
@@ -8,10 +9,6 @@ import type { Metadata } from '../../../crds/kind/kind.ts'
  * with 422 if it did not sign it.
  */
 export const IMAGE_RECOVERY = 'recovery'
-/** LoadedImage annotation, `REVISION.SIGNATURE`: the store revision of the load. The server sets it. */
-export const RECEIPT = 'flotilla.dev/receipt'
-/** LoadedImage annotation: the time of the server's restore. It is removed when the image is used or loaded again. */
-export const RECOVERED = 'flotilla.dev/recovered'
 
 /** The part of a LoadedImage that a machine stores with the image. */
 export interface ImageRecord extends Pick<LoadedImage, 'spec'> {

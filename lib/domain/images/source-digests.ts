@@ -1,9 +1,9 @@
 /** The digests that a fleet-wide image had in its archive or in the user's Docker, before a transfer repacked it. */
 import { createHash } from 'node:crypto'
-import * as z from 'zod'
 import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { normalizeReference, splitReference } from '../../../crds/image/reference.ts'
-import { tryParseObject } from '../../encoding/json.ts'
+import { SOURCE_DIGESTS, SOURCE_MANIFESTS, SOURCE_REPOSITORY } from '../../../crds/keys/images.ts'
+import { SourceManifestsJson } from '../../../crds/keys/json/images.ts'
 
 export interface SourceDigests {
   /** Those by which a workload can name the image, as in `web@sha256:...`. */
@@ -18,15 +18,8 @@ export interface DigestedImage {
   readonly digests?: readonly string[] | undefined
 }
 
-/** The value begins with the image's ID, because an older client keeps the annotation when it loads another build. */
-const SOURCE_DIGESTS = 'flotilla.dev/source-digests'
-const SOURCE_MANIFESTS = 'flotilla.dev/source-manifests'
-/** A label with a hash of the repository. With a label per digest, each load would leave the previous ones behind. */
-const SOURCE_REPOSITORY = 'flotilla.dev/source-repository'
 /** An object's annotations are limited to 256 KiB. A manifest with 127 layers, Docker's maximum, has about 30 KiB. */
 const MAX_MANIFESTS_BYTES = 192 * 1024
-
-const StoredManifests = z.object({ manifests: z.array(z.string()) })
 
 export function toDigestAnnotations(id: string, sources: readonly SourceDigests[]): Record<string, string> {
   const digests = new Set(sources.flatMap((source) => source.digests))
@@ -57,8 +50,8 @@ export function readSourceDigests({ metadata, spec }: Readonly<LoadedImage>): st
 }
 
 /** They may be those of an earlier build, so look them up by digest. */
-export function readSourceManifests({ metadata }: Readonly<LoadedImage>): Buffer[] {
-  const stored = StoredManifests.safeParse(tryParseObject(metadata.annotations?.[SOURCE_MANIFESTS] ?? '{}')).data
+export function readSourceManifests(image: Readonly<LoadedImage>): Buffer[] {
+  const stored = SourceManifestsJson.read(image)
   return (stored?.manifests ?? []).map((manifest) => Buffer.from(manifest))
 }
 

@@ -6,21 +6,9 @@
  */
 import { createHash } from 'node:crypto'
 import { isIP } from 'node:net'
+import { ACME_DIRECTORY, ACME_THUMBPRINT, ISSUED_HASH } from '../../../crds/keys/ingress.ts'
 import type { Metadata } from '../../../crds/kind/kind.ts'
 
-export const ACME_DIRECTORY = 'flotilla.dev/acme-directory'
-export const ACME_EMAIL = 'flotilla.dev/acme-email'
-export const ACME_CA_BUNDLE = 'flotilla.dev/acme-ca-bundle'
-export const ACME_EAB_KEY_ID = 'flotilla.dev/acme-eab-key-id'
-/** JSON: the zones for DNS-01. */
-export const ACME_ZONES = 'flotilla.dev/acme-dns-zones'
-/** The resource version of the Secret with the credentials, so that new credentials end the backoff. */
-export const ACME_CREDENTIALS_VERSION = 'flotilla.dev/acme-credentials-version'
-export const ACME_THUMBPRINT = 'flotilla.dev/acme-thumbprint'
-/** Secret annotation: the SHA-256 of the `tls.crt` that Flotilla stored. */
-export const ISSUED_HASH = 'flotilla.dev/acme-certificate-sha256'
-/** Secret annotation: the renewal time, chosen from the window that the CA suggests. */
-export const RENEW_AT = 'flotilla.dev/acme-renew-at'
 export const CHALLENGE_PATH = '/.well-known/acme-challenge/'
 
 interface Annotated {

@@ -2,13 +2,13 @@
  * Reads an Ingress's annotations, in Flotilla's spelling and in that of ingress-nginx, and renders their rules. Each
  * file of `features/` defines both for one subject. Pure.
  */
-import { CLAIMS } from './claims.ts'
+import { HOST_CLAIMS, INGRESS_PREFIX } from '../../../crds/keys/ingress.ts'
 import type { Ingress } from './class.ts'
 import { ACCESS_OPTIONS, authRules, rangeRules } from './features/access.ts'
 import { CANARY_OPTIONS } from './features/canary.ts'
 import { corsRules, HEADER_OPTIONS, headerRules } from './features/headers.ts'
 import { bodyRules, LIMIT_OPTIONS, rateRules, timeoutRules } from './features/limits.ts'
-import { BOOLEAN, listOf, NGINX, type Option, OWN, option, type RouteContext, type Values } from './features/option.ts'
+import { BOOLEAN, listOf, NGINX, type Option, option, type RouteContext, type Values } from './features/option.ts'
 import { LEGACY, REDIRECT_OPTIONS, type Redirect, redirectRule, redirectRules } from './features/redirects.ts'
 import { captureRules, REWRITE_OPTIONS, rewriteRules } from './features/rewrite.ts'
 import { findUnsupportedPart, isSnippetKey } from './features/snippets.ts'
@@ -16,13 +16,13 @@ import { riskOf } from './features/unsupported.ts'
 import { affinityRules, UPSTREAM_OPTIONS, upstreamRules } from './features/upstream.ts'
 import { type Problem, quote } from './problem.ts'
 
-export const HTTPS_REDIRECT = `${OWN}https-redirect`
-export const SHARE_HOSTS = `${OWN}share-hosts-with`
+export const HTTPS_REDIRECT = `${INGRESS_PREFIX}https-redirect`
+export const SHARE_HOSTS = `${INGRESS_PREFIX}share-hosts-with`
 /** As annotations of an IngressClass, these give its Ingresses the defaults of ingress-nginx. */
 export const NGINX_DEFAULTS = {
   [HTTPS_REDIRECT]: 'true',
-  [`${OWN}hsts`]: 'tls-hosts',
-  [`${OWN}string-prefixes`]: 'true',
+  [`${INGRESS_PREFIX}hsts`]: 'tls-hosts',
+  [`${INGRESS_PREFIX}string-prefixes`]: 'true',
 }
 
 const OPTIONS = {
@@ -71,7 +71,9 @@ export interface Annotations {
 }
 
 const ENTRIES = Object.entries<Option<unknown>>(OPTIONS)
-const KNOWN = new Set([...ENTRIES.flatMap(([, { keys }]) => keys), CLAIMS, 'kubernetes.io/ingress.class'])
+/** In all spellings. */
+export const OPTION_KEYS: ReadonlySet<string> = new Set(ENTRIES.flatMap(([, { keys }]) => keys))
+const KNOWN = new Set([...OPTION_KEYS, HOST_CLAIMS, 'kubernetes.io/ingress.class'])
 const EFFECTS = {
   access: ['AccessRestrictionNotEnforced', 'it may restrict access, so the Ingress answers 503'],
   routing: ['RoutingNotSupported', 'it changes where requests go, so the Ingress is not served'],

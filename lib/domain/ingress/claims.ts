@@ -3,10 +3,10 @@
  * and discards what clients write there. An Ingress's own age cannot decide who owns a host, because an old Ingress can
  * be edited to name any host. Pure.
  */
+
+import { HostClaimsJson } from '../../../crds/keys/json/guards.ts'
 import type { Ingress } from './class.ts'
 
-/** JSON: lists of hosts by the time of their claim. */
-export const CLAIMS = 'ingress.flotilla.dev/host-claims'
 /** The host of rules that name none. */
 export const ANY_HOST = ''
 /** Claimed by an Ingress with a default backend, for the requests that match no rule of any Ingress. */
@@ -43,13 +43,9 @@ export function claimedHostsOf(ingress: Ingress): string[] {
 }
 
 /** The time of each claim, by host. */
-export function readClaims({ metadata }: Pick<Ingress, 'metadata'>): Map<string, string> {
-  try {
-    const byTime = Object.entries(JSON.parse(metadata.annotations?.[CLAIMS] ?? '{}') as Record<string, string[]>)
-    return new Map(byTime.flatMap(([time, hosts]) => hosts.map((host) => [host, time] as const)))
-  } catch {
-    return new Map() // not written by the API server
-  }
+export function readClaims(ingress: Pick<Ingress, 'metadata'>): Map<string, string> {
+  const byTime = Object.entries(HostClaimsJson.read(ingress) ?? {})
+  return new Map(byTime.flatMap(([time, hosts]) => hosts.map((host) => [host, time] as const)))
 }
 
 /** The annotation's value: hosts keep the time that they have in `previous`, and new ones get `now`. */

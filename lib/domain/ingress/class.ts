@@ -1,4 +1,6 @@
 /** The built-in IngressClass, and which Ingresses belong to it. Pure. */
+
+import { AUTOMATIC_DEFAULT, INGRESS_CONTROLLER } from '../../../crds/keys/ingress.ts'
 import type { ObjectOf } from '../../../crds/kind/kind.ts'
 import type * as network from '../../../crds/kubernetes/network.ts'
 
@@ -6,17 +8,14 @@ export type Ingress = Readonly<ObjectOf<typeof network.Ingress>>
 export type IngressClass = Readonly<ObjectOf<typeof network.IngressClass>>
 
 export const CLASS_NAME = 'flotilla'
-export const CONTROLLER_NAME = 'flotilla.dev/ingress'
 export const IS_DEFAULT = 'ingressclass.kubernetes.io/is-default-class'
-/** Marks a default that the controller set, and that ends as soon as another controller has a class. */
-export const AUTOMATIC_DEFAULT = 'ingress.flotilla.dev/automatic-default'
 const LEGACY_CLASS = 'kubernetes.io/ingress.class'
 /** The Machine condition that reports the machine's proxy. Present only while the fleet has an Ingress to serve. */
 export const INGRESS_READY = 'IngressReady'
 /** The TCP ports of the proxy on each machine. */
 export const INGRESS_PORTS: readonly number[] = [80, 443]
 
-export const isOfOtherController = ({ spec }: IngressClass): boolean => spec?.controller !== CONTROLLER_NAME
+export const isOfOtherController = ({ spec }: IngressClass): boolean => spec?.controller !== INGRESS_CONTROLLER
 
 export const addClassCommand = (name: string): string =>
   `flotilla ingress add-class ${/^[\w.-]{1,253}$/.test(name) ? name : 'NAME'}`
@@ -42,4 +41,4 @@ export function classOf(ingress: Ingress, classes: readonly IngressClass[]): Ing
 }
 
 export const isOfBuiltInClass = (ingress: Ingress, classes: readonly IngressClass[]): boolean =>
-  classOf(ingress, classes)?.spec?.controller === CONTROLLER_NAME
+  classOf(ingress, classes)?.spec?.controller === INGRESS_CONTROLLER

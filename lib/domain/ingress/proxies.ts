@@ -1,10 +1,9 @@
 /** The fleet's settings for proxies in front of it. They are annotations of the built-in IngressClass. Pure. */
-import type { IngressClass } from './class.ts'
-import { OWN, parseRanges, sourceAcl } from './features/option.ts'
-import { when } from './syntax.ts'
 
-export const TRUSTED_PROXIES = `${OWN}trusted-proxies`
-export const PROXY_PROTOCOL_FROM = `${OWN}proxy-protocol-from`
+import { PROXY_PROTOCOL_FROM, TRUSTED_PROXIES } from '../../../crds/keys/ingress.ts'
+import type { IngressClass } from './class.ts'
+import { parseRanges, sourceAcl } from './features/option.ts'
+import { when } from './syntax.ts'
 
 export interface FrontProxies {
   /** The ranges whose `X-Forwarded-*` headers are believed. */

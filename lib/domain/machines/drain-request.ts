@@ -4,9 +4,6 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 
 type Subject = Readonly<Pick<Machine, 'spec' | 'status'>>
 
-/** VolumeTransfer annotation: the `requestKey` of the request that created it. */
-export const REQUESTED_BY = 'flotilla.dev/drain-request'
-
 /** Differs for a later machine with the same name. */
 export function requestKey({ metadata, spec }: Readonly<Machine>): string {
   return `${metadata.uid}/${spec?.drain?.id}`

@@ -1,8 +1,9 @@
 /** Applies one object: creates it, patches it with a three-way merge, or leaves it unchanged. */
 
+import { START_EXITED } from '../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isRecord, ownField, setOwnProperty } from '../../../crds/kind/record.ts'
-import { LAST_APPLIED, START_EXITED } from '../../../crds/kubernetes/well-known-keys.ts'
+import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { retry } from '../../async/retry.ts'
 import { ignoreApiError, isApiError } from '../../client/api-error.ts'
 import { CHECK_REVERT } from '../../client/history.ts'

@@ -1,4 +1,8 @@
 /** The backend that the root Subnet requests, and the one that stays in use while a switch to WireGuard waits. Pure. */
+
+import type { PendingSwitch } from '../../../crds/keys/json/guards.ts'
+import { PendingSwitchJson } from '../../../crds/keys/json/guards.ts'
+import { VXLAN_SOURCES_ANNOTATION } from '../../../crds/keys/network.ts'
 import { parseEnclosingRange, rangeText } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
 
@@ -7,21 +11,6 @@ export type Backend = NonNullable<Subnet['spec']['backend']>
 export const DEFAULT_WIREGUARD_PORT = 51_820
 /** flannel's default. */
 const DEFAULT_VXLAN_PORT = 8472
-
-/** On the root: a `PendingSwitch` as JSON. The API server maintains it, and clients cannot change it. */
-export const PENDING_SWITCH_ANNOTATION = 'flotilla.dev/pending-switch'
-/** `"true"` on the root switches without waiting, and cuts off the machines that cannot follow. */
-export const FORCE_ANNOTATION = 'flotilla.dev/force-wireguard'
-/** On a lease: `formatBackend` of what its machine uses. An agent that does not set it ignores a pending switch. */
-export const APPLIED_BACKEND_ANNOTATION = 'flotilla.dev/applied-backend'
-/** On the root: comma-separated addresses and ranges that may send VXLAN packets without being in a lease. */
-export const VXLAN_SOURCES_ANNOTATION = 'flotilla.dev/vxlan-sources'
-
-export interface PendingSwitch {
-  readonly from: Backend
-  /** Also identifies the switch in the machines' checks. */
-  readonly requestedAt: string
-}
 
 type Root = Pick<Subnet, 'metadata' | 'spec'>
 
@@ -34,14 +23,8 @@ export function activeBackend(root: Root): Backend {
 }
 
 export function readPendingSwitch({ metadata, spec }: Root): PendingSwitch | undefined {
-  const text = metadata.annotations?.[PENDING_SWITCH_ANNOTATION]
-  if (text === undefined || spec.parent !== undefined || spec.backend?.type !== 'wireguard') return undefined
-  try {
-    const pending = JSON.parse(text) as PendingSwitch
-    return pending.from.type ? pending : undefined
-  } catch {
-    return undefined // an older server stores any value
-  }
+  const isForWireGuard = spec.parent === undefined && spec.backend?.type === 'wireguard'
+  return isForWireGuard ? PendingSwitchJson.read({ metadata }) : undefined
 }
 
 /** In CIDR notation. Undefined if an item is invalid. */

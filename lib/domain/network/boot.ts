@@ -1,8 +1,7 @@
 /** The boot of a lease's machine, which tells the other machines that their older connections to it are dead. */
-import type { Subnet } from '../../../crds/subnet/subnet.ts'
 
-/** An identifier of the boot and its time, separated by a space. */
-export const BOOT_ANNOTATION = 'flotilla.dev/boot'
+import { BOOT_ANNOTATION } from '../../../crds/keys/network.ts'
+import type { Subnet } from '../../../crds/subnet/subnet.ts'
 
 /** The time of a boot is recorded once, because it shifts whenever the clock is set. */
 export function formatBoot({ metadata }: Readonly<Subnet>, id: string, timeMs: number): string {

@@ -1,15 +1,11 @@
 /** The NetworkPolicies of `flotilla set isolation`. */
+
+import { ISOLATION_LABEL } from '../../../crds/keys/network.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL, selectsComposePods } from '../../../crds/kubernetes/compose-labels.ts'
 import type { NetworkPolicy } from '../../../crds/kubernetes/index.ts'
 
-/** Marks the policies that the command maintains. */
-export const ISOLATION_LABEL = 'flotilla.dev/isolation'
-
 /** The value of that label on the policies that admit the ingress proxies, which a controller maintains instead. */
 export const PROXY_POLICY = 'proxies'
-
-/** `"true"` on an Ingress admits the proxies to the isolated pods behind its routes. */
-export const ADMIT_PROXIES = 'flotilla.dev/admit-proxies'
 
 export const proxyPolicyName = (serviceName: string): string => `proxies-to-${serviceName}`
 

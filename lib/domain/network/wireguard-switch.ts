@@ -1,16 +1,13 @@
 /** Finds the machines that a switch to WireGuard waits for. Pure, so that servers, controllers and commands agree. */
+
+import type { PendingSwitch } from '../../../crds/keys/json/guards.ts'
+import { APPLIED_BACKEND, WIREGUARD_SUPPORT } from '../../../crds/keys/network.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
 import { abbreviateList } from '../../util/text.ts'
 import { isMachineReady } from '../machines/state.ts'
-import {
-  APPLIED_BACKEND_ANNOTATION,
-  DEFAULT_WIREGUARD_PORT,
-  type PendingSwitch,
-  tunnelPort,
-  usesPort,
-} from './backend.ts'
-import { hasCurrentAgent, holderOf, SUPPORT_ANNOTATION, SUPPORTED } from './wireguard.ts'
+import { DEFAULT_WIREGUARD_PORT, tunnelPort, usesPort } from './backend.ts'
+import { hasCurrentAgent, holderOf, SUPPORTED } from './wireguard.ts'
 
 export const SWITCH_PENDING = 'SwitchPending'
 export const CHOOSE_PORT_HINT = 'free it, or choose another with "flotilla network set wireguard --port PORT"'
@@ -63,7 +60,7 @@ function predictProblem(
   port: number,
 ): string | undefined {
   const isOlderAgent = switchesAtOnce(lease)
-  const support = lease.metadata.annotations?.[SUPPORT_ANNOTATION]
+  const support = lease.metadata.annotations?.[WIREGUARD_SUPPORT]
   if (isOlderAgent && support !== SUPPORTED) return support
   const isMonitored = !isOlderAgent && port === DEFAULT_WIREGUARD_PORT
   const isOwn = usesPort(from, port) || lease.spec.wireguard?.endpoints?.some((each) => each.endsWith(`:${port}`))
@@ -78,7 +75,7 @@ function describePortInUse(port: number): string {
 
 /** An agent of version 0.3.0 follows `spec.backend` even while the switch is pending. */
 export function switchesAtOnce(lease: Readonly<Subnet>): boolean {
-  return hasCurrentAgent(lease) && lease.metadata.annotations?.[APPLIED_BACKEND_ANNOTATION] === undefined
+  return hasCurrentAgent(lease) && lease.metadata.annotations?.[APPLIED_BACKEND] === undefined
 }
 
 /** A lease shows what its agent supports. For a machine without one, only the version is known. */

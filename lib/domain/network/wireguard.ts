@@ -3,16 +3,13 @@
  * one peer, so both ends of a relayed path must choose the same relay.
  */
 import { BlockList, isIPv6 } from 'node:net'
+import { WIREGUARD_SUPPORT } from '../../../crds/keys/network.ts'
 import { checkSpecialAddress } from '../../../crds/subnet/endpoint-address.ts'
 import { addressText, contains, parseAddress } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
 import type { Lease, Network, SubnetProblem } from './subnet-network.ts'
 
-/** On a lease: `ready`, or why its machine cannot use WireGuard. Agents before version 0.3 do not set it. */
-export const SUPPORT_ANNOTATION = 'flotilla.dev/wireguard'
 export const SUPPORTED = 'ready'
-/** Any change of its value replaces the key of a lease's machine or, on the root, the keys of all machines. */
-export const ROTATE_KEY_ANNOTATION = 'flotilla.dev/rotate-key'
 
 export interface WireguardPeer extends Lease {
   /** The name of the lease. */
@@ -108,7 +105,7 @@ export function findRelay(one: Sessions, other: Sessions, peers: readonly Wiregu
 }
 
 export function hasCurrentAgent({ metadata }: Readonly<Subnet>): boolean {
-  return metadata.annotations?.[SUPPORT_ANNOTATION] !== undefined
+  return metadata.annotations?.[WIREGUARD_SUPPORT] !== undefined
 }
 
 export function holderOf({ metadata, spec }: Readonly<Subnet>): string {

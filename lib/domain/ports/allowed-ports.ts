@@ -1,10 +1,8 @@
 /** The reserved ports and external IPs that an administrator has allowed a namespace to use. Pure. */
 import { isIP } from 'node:net'
+import { ALLOWED_PORTS } from '../../../crds/keys/network.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { formatClaim } from './claims.ts'
-
-/** On a Namespace: comma-separated ports and addresses, such as `80,53/UDP,192.0.2.9`. */
-export const ALLOWED_PORTS = 'flotilla.dev/allowed-ports'
 
 const PORT = /^([1-9]\d{0,4})(?:\/(TCP|UDP))?$/i
 const MAX_PORT = 65_535

@@ -2,13 +2,12 @@
  * Decides which Service gets a port that several want: the one that claimed it first. A Service's age cannot decide,
  * because an old Service can be edited to name any port. The API server records the claims in an annotation. Pure.
  */
-import { isRecord } from '../../../crds/kind/record.ts'
+
+import { PortClaimsJson } from '../../../crds/keys/json/guards.ts'
 import type { Service } from '../../../crds/kubernetes/service.ts'
 import { opensLoadBalancerPorts } from '../network/load-balancer.ts'
 
-/** JSON: the time of each claim. A claim that is not listed dates from the Service's creation. */
-export const PORT_CLAIMS = 'flotilla.dev/port-claims'
-/** The key in that JSON that lists the claims of administrators, which may take reserved ports. */
+/** The key in the annotation that lists the claims of administrators, which may take reserved ports. */
 const PRIVILEGED = 'privileged'
 
 type Claimant = Readonly<Pick<Service, 'metadata' | 'spec'>>
@@ -48,7 +47,10 @@ export function readPrivilegedClaims(service: Claimant): string[] {
   return Array.isArray(claims) ? claims : []
 }
 
-/** Returns when the Service made the first of `claims`, or Infinity if it has none of them. */
+/**
+ * Returns when the Service made the first of `claims`, or Infinity if it has none of them. A claim without a record
+ * dates from the Service's creation.
+ */
 export function findClaimTimeMs(service: Claimant, claims: readonly string[]): number {
   const recorded = readRecord(service)
   const createdMs = Date.parse(service.metadata.creationTimestamp ?? '') || 0
@@ -82,11 +84,6 @@ function listNodePorts({ spec }: Claimant): string[] {
   )
 }
 
-function readRecord({ metadata }: Claimant): Record<string, unknown> {
-  try {
-    const times: unknown = JSON.parse(metadata.annotations?.[PORT_CLAIMS] ?? '{}')
-    return isRecord(times) ? times : {}
-  } catch {
-    return {} // not written by the API server
-  }
+function readRecord(service: Claimant): Record<string, unknown> {
+  return PortClaimsJson.read(service) ?? {}
 }

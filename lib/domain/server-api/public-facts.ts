@@ -1,10 +1,11 @@
 /** Reduces cluster-scoped objects to the parts that `FleetInfo` publishes. Pure. */
+
+import { ACME_DIRECTORY, ACME_ZONES, AUTOMATIC_DEFAULT } from '../../../crds/keys/ingress.ts'
 import { AGENT_FEATURES, hasAgentFeature } from '../../../crds/machine/agent-features.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { readZones } from '../acme/zones.ts'
 import { lacksDocker } from '../images/holders.ts'
-import { ACME_DIRECTORY, ACME_ZONES } from '../ingress/acme.ts'
-import { AUTOMATIC_DEFAULT, type IngressClass, IS_DEFAULT } from '../ingress/class.ts'
+import { type IngressClass, IS_DEFAULT } from '../ingress/class.ts'
 import { isMachineReady } from '../machines/state.ts'
 import type { MachineInfo } from './fleet-info.ts'
 

@@ -1,5 +1,4 @@
 /** The status that servers with a shared store publish on their Leases. */
-import * as z from 'zod'
 
 export interface CertificateStatus {
   /** The name in the `pki` directory, or the flag that names the file. */
@@ -21,26 +20,4 @@ export interface ServerStatus {
   readonly certificates: readonly CertificateStatus[]
   /** How far its clock is ahead of the answering server's. */
   readonly clockOffsetMs?: number | undefined
-}
-
-/** Holds a `ServerStatus` as JSON. */
-export const SERVER_STATUS_ANNOTATION = 'flotilla.dev/server-status'
-
-const Published = z.object({
-  name: z.string(),
-  version: z.string(),
-  canDenyLegacyClients: z.boolean().optional(),
-  hasTimeline: z.boolean().optional(),
-  disk: z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() }).optional(),
-  certificates: z.array(
-    z.object({ file: z.string(), validFrom: z.string(), validTo: z.string(), isProvided: z.boolean().optional() }),
-  ),
-})
-
-export function parseServerStatus(annotation: string | undefined): ServerStatus | undefined {
-  try {
-    return Published.parse(JSON.parse(annotation ?? ''))
-  } catch {
-    return undefined
-  }
 }

@@ -3,6 +3,8 @@
  * locksmith's, whose free count is the policy's limit minus the holders. Pure. Callers must write the result with the
  * resourceVersion that it was computed from, so that two machines cannot both take the last lock.
  */
+
+import { REBOOT_REQUEST, REBOOT_STRATEGY_LABEL } from '../../../crds/keys/machines.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { evaluateWindows } from '../../../crds/update-policy/reboot-windows.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
@@ -83,28 +85,12 @@ export function holderOf({ metadata, status }: Pick<Readonly<Machine>, 'metadata
   return status?.machineID ?? metadata.name
 }
 
-/**
- * Machine annotation that requests a coordinated reboot (`flotilla reboot`). Its value is the current boot ID, so it
- * becomes inert after the reboot and needs no cleanup. The update controller queues the machine for a lock, whatever
- * its release, and sets `desiredUpdate` to its current version with `allowReboot`.
- */
-export const REBOOT_REQUEST = 'flotilla.dev/reboot'
-
 export function wantsReboot({ metadata, status }: Pick<Readonly<Machine>, 'metadata' | 'status'>): boolean {
   const requestedBootId = metadata.annotations?.[REBOOT_REQUEST]
   return requestedBootId !== undefined && requestedBootId === status?.bootID
 }
 
-/** The Machine label of cloud-config's `reboot-strategy`. */
-export const REBOOT_STRATEGY_LABEL = 'flotilla.dev/reboot-strategy'
-
 /** The machine stages releases, but reboots only on request. */
 export function isRebootOff({ metadata }: Pick<Readonly<Machine>, 'metadata'>): boolean {
   return metadata.labels?.[REBOOT_STRATEGY_LABEL] === 'off'
 }
-
-/** Machine annotation: the drained pods that must be ready on the machine again before its update succeeds. */
-export const AWAITED_PODS = 'flotilla.dev/update-awaited-pods'
-
-/** Machine annotation: why its last attempt to reboot was given up. Removed once it no longer needs the reboot. */
-export const REBOOT_BLOCKED = 'flotilla.dev/reboot-blocked'

@@ -7,9 +7,6 @@ import { formatTime } from '../../time/format.ts'
 
 const DISRUPTION_TARGET = 'DisruptionTarget'
 
-/** Annotation of an Eviction. Unlike in Kubernetes, preemption uses the Eviction API, which enforces the budgets. */
-export const PREEMPTION_ANNOTATION = 'flotilla.dev/preemption'
-
 export interface Disruption {
   /** Kubernetes' reasons, and one for restores, which it does not have. */
   readonly reason:

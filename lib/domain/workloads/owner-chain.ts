@@ -1,4 +1,6 @@
 /** Derives a pod's owners from the pod alone, because agents cannot read workloads, and the owners may be deleted. */
+
+import { CRON_JOB_NAME } from '../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 
 export interface Owner {
@@ -8,8 +10,6 @@ export interface Owner {
 
 /** The kinds that can be below the top of a chain. */
 export const OWNED_KINDS: readonly string[] = ['Pod', 'ReplicaSet', 'Job']
-/** The annotation that names the CronJob of a Job's pod. */
-export const CRON_JOB_NAME = 'flotilla.dev/cronjob-name'
 
 /** Pods from 0.4.0 lack that annotation, but the name of a scheduled Job ends in its minute since the epoch. */
 const SCHEDULED_MINUTE = /-(\d{8})$/

@@ -1,11 +1,10 @@
 /** Lets the replacement of a pod start before the pod stops: in planned work, and after the loss of its machine. */
+
+import { REPLACE_ANNOTATION } from '../../../crds/keys/workloads.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { findDisruptionTarget } from './disruption-target.ts'
 import { controllerKind } from './owner-references.ts'
 import { isActive, isOnLostMachine, readyForMs } from './pod-state.ts'
-
-/** On a pod, if `true`: its ReplicaSet creates another pod, and deletes this one when that is available. */
-export const REPLACE_ANNOTATION = 'flotilla.dev/replace'
 
 export function awaitsReplacement({ metadata }: Readonly<Pod>): boolean {
   return metadata.annotations?.[REPLACE_ANNOTATION] === 'true'

@@ -1,6 +1,8 @@
 /** Which pods restart as Docker's containers do, and by which policy. Pure. */
+
+import { RESTART_POLICY } from '../../../crds/keys/workloads.ts'
 import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
-import { parseRetryLimit, RESTART_POLICY } from '../../../crds/kubernetes/docker-annotations.ts'
+import { parseRetryLimit } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 
 /** Docker restarts a container without a backoff after a run of this length. */

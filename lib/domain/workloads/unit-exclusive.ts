@@ -1,11 +1,7 @@
 /** The finalizer of units with `failover: exclusive`, shared by the scheduler, the agent and the controllers. */
-import type { Metadata } from '../../../crds/kind/kind.ts'
 
-/**
- * Keeps an exclusive Unit until no machine holds it. Otherwise a new Unit with the same name could start while the old
- * one is still stopping. Added before any machine may claim the unit.
- */
-export const STOPPED_FINALIZER = 'flotilla.dev/stopped'
+import { STOPPED_FINALIZER } from '../../../crds/keys/workloads.ts'
+import type { Metadata } from '../../../crds/kind/kind.ts'
 
 interface UnitLike {
   readonly metadata: Readonly<Metadata>

@@ -1,7 +1,8 @@
 /** Predicates over a Unit's status: availability, and the progress of a move. */
 
+import { MOVED_FROM, MOVED_UNREADY } from '../../../crds/keys/machines.ts'
+import { PREVIOUSLY_EXITED_ANNOTATION } from '../../../crds/keys/workloads.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
-import { MOVED_FROM, MOVED_UNREADY } from '../../../crds/machine/drain.ts'
 import { heldBy } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ACTIVE, type ActiveReason, READY, SCHEDULED } from '../../../crds/unit/unit-conditions.ts'
@@ -10,12 +11,6 @@ import { findCondition, type NewCondition, setCondition } from '../../controller
 /** Reasons for a unit that is neither running nor failed, and will stay so. */
 const AT_REST = new Set<string>(['Skipped', 'Exited'] satisfies ActiveReason[])
 const BROKEN = new Set<string>(['Failed', 'Refused', 'NotSupported'] satisfies ActiveReason[])
-
-/**
- * Marks an instance that was already skipped or exited before its update, for example on a machine without a required
- * disk. The same result afterward does not block the rollout.
- */
-export const PREVIOUSLY_EXITED_ANNOTATION = 'flotilla.dev/rested-before'
 
 export function isExitedOrSkipped({ status }: Readonly<Unit>): boolean {
   const active = findCondition(status?.conditions, ACTIVE)

@@ -1,9 +1,10 @@
 /** Removes a damaged layer. Docker reuses a layer, whatever its state, until no image or container refers to it. */
 
 import type { ContainerInfo, ImageInfo as ImageSummary } from 'dockerode'
+import { LABEL } from '../../../crds/keys/containers.ts'
 import { listIfExists } from '../../../lib/os/files.ts'
 import type { LogArchive } from '../../logs/archive.ts'
-import { call, type Engine, isRefusal, LABEL } from '../../pods/engine.ts'
+import { call, type Engine, isRefusal } from '../../pods/engine.ts'
 import { FILL_CONTAINER_PREFIX } from '../../pods/volumes/image-copy.ts'
 import { isAlias } from '../digest-aliases.ts'
 import type { Damage, Layer, LayerStore } from './layer.ts'

@@ -1,6 +1,8 @@
 /** Checks the host firewall periodically, beside the proxy's loop so that no endpoint change waits for it. */
+
+import { IGNORE_FIREWALL_ANNOTATION } from '../../../crds/keys/ingress.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { FIREWALL_BLOCKED, IGNORE_FIREWALL_ANNOTATION } from '../../../lib/domain/ingress/machines.ts'
+import { FIREWALL_BLOCKED } from '../../../lib/domain/ingress/machines.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import type { WarnOnce } from '../../warn-once.ts'
 import type { ProxyState } from '../state.ts'

@@ -1,10 +1,11 @@
 /** The `wireguard` backend's part of a round. */
+
+import { ROTATE_KEY_ANNOTATION } from '../../../crds/keys/network.ts'
 import { addressText } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
 import type { Lease, Network, SubnetAnalysis } from '../../../lib/domain/network/subnet-network.ts'
 import {
   isValidEndpoint,
-  ROTATE_KEY_ANNOTATION,
   readWireguard,
   sessionsOf,
   type WireguardPeer,

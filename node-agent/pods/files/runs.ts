@@ -1,9 +1,10 @@
 /** Keeps the record of a container's files in step with its runs. */
 import { existsSync } from 'node:fs'
+import { LABEL } from '../../../crds/keys/containers.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { successionKey } from '../../../lib/domain/workloads/container-files.ts'
 import { uidOf } from '../../bound-objects.ts'
-import { type EngineContainer, LABEL } from '../engine.ts'
+import type { EngineContainer } from '../engine.ts'
 import { attemptOf, hasStarted } from '../observed-pod.ts'
 import type { PodContainer } from '../plan.ts'
 import type { KeptDirectory, KeptVolumes } from '../volumes/image-volumes.ts'

@@ -2,14 +2,13 @@
  * Docker's health checks as readiness probes. The image's HEALTHCHECK is stored in a label of the container, so a
  * restarted agent needs no image. Pure.
  */
-import * as z from 'zod'
-import {
-  HealthCheckTiming,
-  healthCheckOverrides,
-  MAX_HEALTH_CHECK_SECONDS,
-} from '../../../crds/kubernetes/docker-annotations.ts'
+
+import { HEALTH_CHECK_LABEL } from '../../../crds/keys/containers.ts'
+import { ImageHealthCheckJson } from '../../../crds/keys/json/containers.ts'
+import type { ValueOf } from '../../../crds/keys/json/key.ts'
+import { MAX_HEALTH_CHECK_SECONDS } from '../../../crds/keys/json/workloads.ts'
+import { healthCheckOverrides } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { tryParseObject } from '../../../lib/encoding/json.ts'
 
 type Container = Pod['spec']['containers'][number]
 
@@ -25,8 +24,7 @@ export interface ImageHealthConfig {
   readonly Shell?: readonly string[] | null
 }
 
-const ImageHealthCheck = HealthCheckTiming.extend({ command: z.array(z.string()).min(1) })
-export type ImageHealthCheck = z.output<typeof ImageHealthCheck>
+export type ImageHealthCheck = ValueOf<typeof ImageHealthCheckJson>
 
 export interface HealthCheck {
   readonly probe: NonNullable<Container['readinessProbe']>
@@ -34,7 +32,6 @@ export interface HealthCheck {
   readonly startupMs: number
 }
 
-const HEALTH_CHECK_LABEL = 'flotilla.dev/health-check'
 const DOCKER_DEFAULTS = { periodSeconds: 30, timeoutSeconds: 30, failureThreshold: 3 }
 const DEFAULT_SHELL = ['/bin/sh', '-c']
 /** Docker accepts an interval of 1 ms, which would keep the agent busy. */
@@ -73,7 +70,7 @@ export function findHealthCheck(
 ): HealthCheck | undefined {
   const overrides = healthCheckOverrides(pod)
   if (overrides === undefined || !pod.spec.containers.some(({ name }) => name === container.name)) return undefined
-  const ofImage = ImageHealthCheck.safeParse(tryParseObject(labels[HEALTH_CHECK_LABEL] ?? '')).data
+  const ofImage = ImageHealthCheckJson.parse(labels[HEALTH_CHECK_LABEL])
   const probe = container.readinessProbe ?? (ofImage && toProbe({ ...ofImage, ...overrides }))
   if (probe === undefined) return undefined
   const { initialDelaySeconds = 0, periodSeconds = 10, failureThreshold = 3 } = probe

@@ -1,8 +1,10 @@
 /** Manages the probes of all running containers. */
-import { IMAGE_HEALTH_CHECK } from '../../../crds/kubernetes/docker-annotations.ts'
+
+import { LABEL } from '../../../crds/keys/containers.ts'
+import { IMAGE_HEALTH_CHECK } from '../../../crds/keys/workloads.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { uidOf } from '../../bound-objects.ts'
-import { type Engine, type EngineContainer, LABEL } from '../engine.ts'
+import type { Engine, EngineContainer } from '../engine.ts'
 import { isRunning, type ObservedPod } from '../observed-pod.ts'
 import type { Health, PodContainer } from '../plan.ts'
 import { type ContainerProbes, PROBES, startContainerProbes } from './container.ts'

@@ -1,6 +1,7 @@
 /** Compares the containers of a resized pod with their allocated size. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import { type EngineContainer, LABEL } from '../engine.ts'
+import { LABEL } from '../../../crds/keys/containers.ts'
+import type { EngineContainer } from '../engine.ts'
 import { isRunning, type ObservedPod } from '../observed-pod.ts'
 import { type ContainerSize, sizeOf } from '../sandbox/resources.ts'
 import type { AllocatedPod } from './allocation.ts'

@@ -1,7 +1,8 @@
 /** The host name, /etc/hosts and /etc/resolv.conf of a pod, following the kubelet's rules. Pure. */
 
 import { isIPv4 } from 'node:net'
-import { checkServiceAlias, listAnnotation, OWN_NAMES } from '../../../crds/kubernetes/docker-annotations.ts'
+import { OWN_NAMES } from '../../../crds/keys/workloads.ts'
+import { checkServiceAlias, listAnnotation } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { trimEnd } from '../../../lib/encoding/trim.ts'
 import { CLUSTER_DOMAIN } from '../../dns/records.ts'

@@ -1,7 +1,8 @@
 /** Read-only queries about the Docker daemon and pod sandboxes, each with a timeout. */
 import type { ContainerInspectInfo } from 'dockerode'
-import { SANDBOX_VERSION, SANDBOX_VERSION_LABEL } from '../container-options.ts'
-import { call, type Engine, LABEL } from '../engine.ts'
+import { LABEL, SANDBOX_VERSION_LABEL } from '../../../crds/keys/containers.ts'
+import { SANDBOX_VERSION } from '../container-options.ts'
+import { call, type Engine } from '../engine.ts'
 import { type DockerFeatures, type DockerInfo, parseDockerFeatures } from './security.ts'
 
 export interface DockerQueries {

@@ -8,19 +8,17 @@ import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, realpath, rename } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { DIRECTORY_STATE, REPLACED_BY, SUPERSEDED_BY } from '../../../crds/keys/volumes.ts'
 import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import {
   claimKeyOf,
-  DIRECTORY_STATE,
   type DirectoryState,
   directoryMachine,
   directoryState,
   formatSuccessor,
   isToBeRemoved,
   mayContainData,
-  REPLACED_BY,
-  SUPERSEDED_BY,
   type Successor,
   supersededBy,
 } from '../../../crds/machine/volume-directories.ts'

@@ -5,12 +5,13 @@
 
 import { statfsSync } from 'node:fs'
 import type { MountSettings } from 'dockerode'
+import { LABEL } from '../../../crds/keys/containers.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import { hasDockerAnnotation } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { podLevelResources } from '../../../crds/kubernetes/pod/pod-resources.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
-import { type Engine, LABEL } from '../engine.ts'
+import type { Engine } from '../engine.ts'
 import { isInMemory, type PodVolume } from '../plan.ts'
 
 export function memoryMount(pod: Readonly<Pod>, volume: PodVolume, target: string): MountSettings {

@@ -6,6 +6,7 @@
 
 import type { Logger } from 'pino'
 import * as z from 'zod'
+import { KEEP_UNTIL, NAMESPACE_UID, REPLACED_BY, RESTORED_FROM } from '../../../crds/keys/volumes.ts'
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { LastKnownVolume } from '../../../crds/machine/data-copy.ts'
 import {
@@ -14,14 +15,10 @@ import {
   heldBy,
   isToBeRemoved,
   mayContainData,
-  NAMESPACE_UID,
-  REPLACED_BY,
-  RESTORED_FROM,
   restoredRevision,
   restoreTime,
   type Successor,
 } from '../../../crds/machine/volume-directories.ts'
-import { KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
 import { isDeletedInUse } from '../../../lib/domain/data-copies/deleted-claims.ts'

@@ -3,8 +3,9 @@
  * claim. A volume that has been used since the restore is not held back again: its own data is the newest by then.
  */
 
+import { NEWER_COPY, RESTORED_FROM } from '../../../crds/keys/volumes.ts'
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
-import { claimKeyOf, NEWER_COPY, RESTORED_FROM, restoreTime } from '../../../crds/machine/volume-directories.ts'
+import { claimKeyOf, restoreTime } from '../../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
 import { createReportWait } from '../../../lib/domain/data-copies/report-wait.ts'
 import type { VolumeRecords } from './records.ts'

@@ -1,7 +1,8 @@
 /** Measures the persistent volumes whose data is on this machine. */
 import { realpath } from 'node:fs/promises'
+import { USED_BYTES } from '../../../crds/keys/volumes.ts'
 import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
-import { directoryMachine, USED_BYTES, usedBytes } from '../../../crds/machine/volume-directories.ts'
+import { directoryMachine, usedBytes } from '../../../crds/machine/volume-directories.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'

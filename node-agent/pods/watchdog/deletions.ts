@@ -3,12 +3,13 @@
  * only when the pod has no process. That includes its sandbox, without which a pending start of a container fails. The
  * rounds remove the remaining containers and files when they can, as those of an orphan.
  */
+
+import { LABEL } from '../../../crds/keys/containers.ts'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { isStaticUid, uidOf } from '../../bound-objects.ts'
-import { LABEL } from '../engine.ts'
 import { faultDelay } from '../fault-delay.ts'
 import type { ObservedPod } from '../observed-pod.ts'
 import { MIN_GRACE_SECONDS } from '../plan.ts'

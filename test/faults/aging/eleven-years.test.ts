@@ -14,9 +14,9 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { ConfigMap, Lease, Machine, Unit } from '../../../crds/index.ts'
+import { ServerStatusJson } from '../../../crds/keys/json/server.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
-import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../../lib/domain/server-api/server-status.ts'
 import { isActive } from '../../../lib/domain/workloads/unit-state.ts'
 import { fetchServedCertificate } from '../../support/auth/served-certificate.ts'
 import { joinArguments, memberNotes, startFirst } from '../../support/etcd/managed-etcd.ts'
@@ -113,9 +113,7 @@ async function checkPodCa(): Promise<void> {
 /** Otherwise the next step of the clock would make the certificates in a server's status expire. */
 async function areRenewalsPublished(): Promise<boolean> {
   const { items } = await observer.list(Lease, { namespace: 'kube-system' })
-  const statuses = items.flatMap(
-    ({ metadata }) => parseServerStatus(metadata.annotations?.[SERVER_STATUS_ANNOTATION]) ?? [],
-  )
+  const statuses = items.flatMap(({ metadata }) => ServerStatusJson.read({ metadata }) ?? [])
   const own = statuses.flatMap(({ certificates }) => certificates).filter(({ isProvided }) => !isProvided)
   return own.length === servers.length && own.every((certificate) => daysLeft(certificate) > 120)
 }

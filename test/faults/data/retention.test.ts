@@ -3,9 +3,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { IMPORTED } from '../../../crds/backup/volume-backup.ts'
 import { BackupPolicy, Namespace, VolumeBackup } from '../../../crds/index.ts'
-import { ACCEPT_EMPTY } from '../../../lib/domain/backups/empty-backups.ts'
+import { ACCEPT_EMPTY, IMPORTED_SNAPSHOT } from '../../../crds/keys/backups.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { type BackupControlPlane, eventually, startBackupControlPlane } from './repository.ts'
@@ -100,7 +99,7 @@ test('confirmed backups follow their namespace, also in a read-only fleet', asyn
   await eventually('a new namespace', () => fleet.client.create(Namespace, { metadata: { name: 'shop' } }))
   await untilListedIn('shop')
 
-  const metadata = { name: 'foreign', ...DEFAULT, annotations: { [IMPORTED]: saved.snapshotID } }
+  const metadata = { name: 'foreign', ...DEFAULT, annotations: { [IMPORTED_SNAPSHOT]: saved.snapshotID } }
   const foreign = fleet.client.create(VolumeBackup, { metadata, spec: { source: { ...SOURCE, namespace: 'shop' } } })
   assert.match(await foreign.then(String, String), 'set only by the controller')
 })

@@ -2,9 +2,9 @@
 /** LoadBalancer Services whose port is taken, on three machines. Every address that one lists must lead to it. */
 import * as assert from 'uvu/assert'
 import { Machine, Pod, Service } from '../../../crds/index.ts'
+import { ALLOWED_PORTS } from '../../../crds/keys/network.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { findPortsError } from '../../../lib/domain/network/load-balancer.ts'
-import { ALLOWED_PORTS } from '../../../lib/domain/ports/allowed-ports.ts'
 import { createUser } from '../../support/auth/team.ts'
 import { send } from '../../support/ingress/objects.ts'
 import { FAULT_REQUIREMENTS, labFaults } from '../../support/lab/lab-faults.ts'

@@ -9,11 +9,12 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { ACCOUNT, loadAccount } from '../../../controllers/acme/account.ts'
+import { ACME_ATTEMPTS, ACME_EMAIL, INGRESS_CONTROLLER, RENEW_AT } from '../../../crds/keys/ingress.ts'
 import { CustomResourceDefinition, Namespace, Secret } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
-import { ATTEMPTS, readAttempts } from '../../../lib/domain/acme/attempts.ts'
-import { ACME_EMAIL, challengeThumbprint, RENEW_AT } from '../../../lib/domain/ingress/acme.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/domain/ingress/class.ts'
+import { readAttempts } from '../../../lib/domain/acme/attempts.ts'
+import { challengeThumbprint } from '../../../lib/domain/ingress/acme.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { freePorts } from '../../support/network/free-ports.ts'
@@ -102,7 +103,7 @@ test.before(async () => {
   pebble = await startPebble({ httpPort, lifetimeSeconds: LIFETIME_SECONDS })
   assert.not.match(proxy.lines.join(), 'cannot bind')
   relay = await startRelay(pebble)
-  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: INGRESS_CONTROLLER } })
   await startController()
   await enable()
   await issueAnother('first')
@@ -156,7 +157,7 @@ test('a failed validation backs off across a leader change, and removing the ann
   await changeLeader()
   await issueAnother('unaffected')
   assert.equal(await attemptOf('lost'), attempt)
-  const body = { metadata: { annotations: { [ATTEMPTS]: null } } }
+  const body = { metadata: { annotations: { [ACME_ATTEMPTS]: null } } }
   await fleet.admin.patch(Ingress, 'lost', { namespace, type: 'merge', body })
   await issued('lost')
 })
@@ -211,7 +212,7 @@ test('a new leader downloads the certificate that the CA has already issued', as
   await failed('resumed')
   await stopController()
   const before = relay.paths.length
-  const body = { metadata: { annotations: { [ATTEMPTS]: null } } }
+  const body = { metadata: { annotations: { [ACME_ATTEMPTS]: null } } }
   await fleet.admin.patch(Ingress, 'resumed', { namespace, type: 'merge', body })
   await startController()
   await issued('resumed')

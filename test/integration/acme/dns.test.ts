@@ -2,13 +2,13 @@
 /** DNS-01 and external account binding, against Pebble and Knot. No Ingress has an address, and nothing serves HTTP. */
 import { X509Certificate } from 'node:crypto'
 import * as assert from 'uvu/assert'
-import { PENDING_TYPE } from '../../../controllers/acme/pending.ts'
+import { ACME_ORDER_TYPE, INGRESS_CONTROLLER } from '../../../crds/keys/ingress.ts'
 import { Namespace, Secret } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { readAttempts } from '../../../lib/domain/acme/attempts.ts'
 import { parseTsigKey } from '../../../lib/domain/acme/credentials.ts'
 import { openRfc2136 } from '../../../lib/domain/dns/rfc2136.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { freePorts } from '../../support/network/free-ports.ts'
@@ -95,7 +95,7 @@ const failed = (name: string, pattern: RegExp, namespace = 'default') =>
   )
 const cleanedUp = () =>
   wait('the cleanup', async () => {
-    const { items } = await fleet.admin.list(Secret, { fieldSelector: `type=${PENDING_TYPE}` })
+    const { items } = await fleet.admin.list(Secret, { fieldSelector: `type=${ACME_ORDER_TYPE}` })
     return items.length === 0
   })
 
@@ -106,7 +106,7 @@ test.before(async () => {
   resolver = await startResolver(knot)
   pebble = await startPebble({ httpPort, lifetimeSeconds: 86_400, dnsServer: resolver.address, eabKey: EAB_KEY })
   ;[relay, cloudflare] = await Promise.all([startRelay(pebble), startCloudflare('cloud.test', knot)])
-  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: INGRESS_CONTROLLER } })
   await enableWithBinding()
   await setZone('shop.test')
   await startController()

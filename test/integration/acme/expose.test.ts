@@ -3,10 +3,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { backendOfUnit } from '../../../controllers/endpoint-slices/backends.ts'
+import { INGRESS_CONTROLLER } from '../../../crds/keys/ingress.ts'
 import { Deployment, Namespace, NetworkPolicy, Service, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { restartHash } from '../../../lib/domain/workloads/unit-hash.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
@@ -18,7 +19,7 @@ let fleet: TestServer
 
 test.before(async () => {
   fleet = await startTestServer()
-  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: INGRESS_CONTROLLER } })
 })
 test.after(() => fleet[Symbol.asyncDispose]())
 

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
-import { SWITCHED_TOGETHER } from '../../../crds/machine/volume-transfer.ts'
+import { SWITCHED_TOGETHER } from '../../../crds/keys/volumes.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { MACHINES, MERGE } from '../../support/api/raw-api.ts'
 

@@ -2,13 +2,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, Pod, Service } from '../../../crds/index.ts'
-import {
-  DOCKER_DNS,
-  FILL_FROM_IMAGE,
-  IMAGE_HEALTH_CHECK,
-  RUN_AS_USER,
-  SERVICE_ALIASES,
-} from '../../../crds/kubernetes/docker-annotations.ts'
+import { SERVICE_ALIASES } from '../../../crds/keys/network.ts'
+import { DOCKER_DNS, FILL_FROM_IMAGE, IMAGE_HEALTH_CHECK, RUN_AS_USER } from '../../../crds/keys/workloads.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 

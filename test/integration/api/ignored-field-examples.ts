@@ -1,6 +1,7 @@
 /** Manifests for the ignored fields, by the section and path under which the manual lists them. */
+
+import { DIRECTORY_PROVISIONER } from '../../../crds/keys/volumes.ts'
 import { STORAGE_DRIVERS } from '../../../crds/kubernetes/pod/unsupported.ts'
-import { DIRECTORY_PROVISIONER } from '../../../crds/machine/volume-directories.ts'
 import type { Json } from '../../support/api/raw-api.ts'
 
 /** For each field, one example per limitation, in the table's order. */

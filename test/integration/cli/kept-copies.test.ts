@@ -11,8 +11,8 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../crds/index.ts'
+import { REPLACED_BY } from '../../../crds/keys/volumes.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
-import { REPLACED_BY } from '../../../crds/machine/volume-directories.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { runCommand, startCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'

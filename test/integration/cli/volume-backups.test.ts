@@ -5,7 +5,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { machineIdentity } from '../../../bin/up/machines.ts'
-import { completedBackups, IMPORTED, sourceFor } from '../../../crds/backup/volume-backup.ts'
+import { completedBackups, sourceFor } from '../../../crds/backup/volume-backup.ts'
 import {
   BackupPolicy,
   BackupRepository,
@@ -15,6 +15,7 @@ import {
   PersistentVolumeClaim,
   VolumeBackup,
 } from '../../../crds/index.ts'
+import { IMPORTED_SNAPSHOT } from '../../../crds/keys/backups.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { loadRepository } from '../../../lib/domain/restic/repository.ts'
 import { restoreSnapshot } from '../../../lib/domain/restic/restore.ts'
@@ -86,7 +87,7 @@ step('status notes a volume without a backup, and a backup names the command tha
 
 step('the API warns of a new backup without a repository, but not of an imported one', async () => {
   assert.match(await warningsOfNewBackup(), 'this backup will fail: backups are not enabled')
-  assert.not.match(await warningsOfNewBackup({ [IMPORTED]: '0123abcd' }), 'will fail')
+  assert.not.match(await warningsOfNewBackup({ [IMPORTED_SNAPSHOT]: '0123abcd' }), 'will fail')
 })
 
 step('bad settings are refused and not stored', async () => {

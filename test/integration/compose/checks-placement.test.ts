@@ -3,9 +3,9 @@
 
 import * as assert from 'uvu/assert'
 import { MOUNT_RECORD } from '../../../bin/compose/deploy/state.ts'
+import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import { ConfigMap } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { PROJECT_LABEL } from '../../../lib/domain/compose/names.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'

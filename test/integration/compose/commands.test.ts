@@ -3,7 +3,7 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { ONE_OFF_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { ONE_OFF_LABEL } from '../../../crds/keys/compose.ts'
 import { createTenant, createUser, type TestUser } from '../../support/auth/team.ts'
 import { type CommandResult, type RunningCommand, runCommand, startCommand } from '../../support/clients/cli.ts'
 import { USER_DOCKER_REQUIREMENTS, writeFiles, writeProject } from '../../support/compose/compose.ts'

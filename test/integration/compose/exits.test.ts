@@ -1,9 +1,10 @@
 // extended, deadline: 120 s
 /** What the controllers and an apply do with a service that has exited. Compose is real, and the pods are simulated. */
 import * as assert from 'uvu/assert'
+import { DATA_REPLACED_AT } from '../../../crds/keys/volumes.ts'
+import { EXITED_CONDITION, INTERRUPTED_CONDITION } from '../../../crds/keys/workloads.ts'
 import { PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import { DATA_REPLACED_AT } from '../../../crds/machine/volume-directories.ts'
-import { EXITED_CONDITION, INTERRUPTED_CONDITION, listExits } from '../../../lib/domain/workloads/exits.ts'
+import { listExits } from '../../../lib/domain/workloads/exits.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'

@@ -6,9 +6,10 @@ import * as assert from 'uvu/assert'
 import { loadProject } from '../../../bin/compose/project.ts'
 import type { ComposeProject } from '../../../bin/compose/schema.ts'
 import { type MappedProject, translateProject } from '../../../bin/compose/translate.ts'
+import { INGRESS_CONTROLLER } from '../../../crds/keys/ingress.ts'
 import { NetworkPolicy, Service } from '../../../crds/kubernetes/index.ts'
 import { IngressClass } from '../../../crds/kubernetes/network.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { isComposeFile } from '../../../lib/domain/manifests/compose-file.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
@@ -21,7 +22,7 @@ let server: TestServer
 
 test.before(async () => {
   server = await startTestServer()
-  await server.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await server.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: INGRESS_CONTROLLER } })
 })
 test.after(() => server[Symbol.asyncDispose]())
 

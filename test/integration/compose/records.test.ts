@@ -2,7 +2,8 @@
 /** A project's lock and history in one pass. The extended lock and rollback tests have the other cases. */
 import * as assert from 'uvu/assert'
 import { readHistory } from '../../../bin/compose/revisions/store.ts'
-import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../../crds/kubernetes/compose-labels.ts'
+import { ROLLBACK_IMAGES } from '../../../crds/keys/compose.ts'
+import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
 import { Secret } from '../../../crds/kubernetes/index.ts'
 import { SECRETS } from '../../../lib/client/resources.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'

@@ -4,12 +4,13 @@
 import { hostname } from 'node:os'
 import * as assert from 'uvu/assert'
 import { ClusterRole } from '../../../crds/index.ts'
+import { INGRESS_CONTROLLER } from '../../../crds/keys/ingress.ts'
 import { Namespace, PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { HTTPS_REDIRECT, SHARE_HOSTS } from '../../../lib/domain/ingress/annotations.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import type { Json } from '../../support/api/raw-api.ts'
@@ -34,7 +35,7 @@ test.before(async () => {
   // Without controllers, every change is a command's, and no certificate is ordered.
   fleet = await startControlPlane({ controllers: false })
   asAdmin = `--kubeconfig ${fleet.kubeconfig}`
-  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: INGRESS_CONTROLLER } })
   for (const name of ['m1', 'm2', 'm3']) {
     await fleet.admin.create(Machine, { metadata: { name }, spec: { unschedulable: name === 'm1' } })
     await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status: READY_STATUS } })

@@ -2,8 +2,8 @@
 /** The results of `up`, `run`, `start` and `down` when their wait for the containers does not end normally. */
 
 import * as assert from 'uvu/assert'
+import { EXITED_CONDITION } from '../../../crds/keys/workloads.ts'
 import { Pod } from '../../../crds/kubernetes/index.ts'
-import { EXITED_CONDITION } from '../../../lib/domain/workloads/exits.ts'
 import { type CommandResult, runCommand, startCommand } from '../../support/clients/cli.ts'
 import { writeProject } from '../../support/compose/compose.ts'
 import { suiteOf } from '../../support/requirements.ts'

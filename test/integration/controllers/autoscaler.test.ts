@@ -2,7 +2,7 @@
 /** The autoscaler with a real agent, whose units are measured from their processes. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { INACTIVE } from '../../../crds/kind/inactive.ts'
+import { INACTIVE } from '../../../crds/keys/server.ts'
 import { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
 import { UnitMetrics } from '../../../crds/machine/resource-metrics.ts'
 import { Unit } from '../../../crds/unit/unit.ts'

@@ -6,6 +6,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { runControllers } from '../../../controllers/main.ts'
+import { DRAIN_TAINT } from '../../../crds/keys/machines.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import {
   DaemonSet,
@@ -18,7 +19,7 @@ import {
   Service,
   StatefulSet,
 } from '../../../crds/kubernetes/index.ts'
-import { DRAIN_TAINT, DRAINED } from '../../../crds/machine/drain.ts'
+import { DRAINED } from '../../../crds/machine/drain.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'

@@ -2,11 +2,11 @@
 /** The dns-name controller against Knot, and the reboots and removals that wait for it. */
 import * as assert from 'uvu/assert'
 import { DNSName } from '../../../crds/dns/dns-name.ts'
+import { REBOOT_REQUEST } from '../../../crds/keys/machines.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { openProvider } from '../../../lib/domain/dns/open.ts'
-import { REBOOT_REQUEST } from '../../../lib/domain/update/reboot-locks.ts'
 import { depart } from '../../../node-agent/update/departure.ts'
 import { LEAVE_SERVICES_MS } from '../../../node-agent/update/reboot.ts'
 import { runCommand, startCommand } from '../../support/clients/cli.ts'

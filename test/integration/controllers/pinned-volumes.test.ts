@@ -6,9 +6,8 @@ import { type ConditionSubject, isTransitionAllowed, meetsCondition } from '../.
 import { MACHINES_GROUP, machineUser } from '../../../crds/access/identity.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { DataCopy, Lease, Machine, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
-import { DIRECTORY_STATE, USED_BYTES } from '../../../crds/machine/volume-directories.ts'
+import { DIRECTORY_STATE, PINNED_TO, SHARED_PATH, USED_BYTES } from '../../../crds/keys/volumes.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { PINNED_TO, SHARED_PATH } from '../../../lib/domain/data-copies/volume-affinity.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { until } from '../../support/until.ts'
 

@@ -12,7 +12,7 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../crds/index.ts'
-import { CLAIMS_ANNOTATION, PRIMARY_ANNOTATION } from '../../../crds/kubernetes/replicated-claims.ts'
+import { CLAIMS_ANNOTATION, PRIMARY_ANNOTATION } from '../../../crds/keys/backups.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'

@@ -4,7 +4,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ClusterRole, Machine, UpdatePolicy, Upgrade } from '../../../crds/index.ts'
-import { REBOOT_REQUEST } from '../../../lib/domain/update/reboot-locks.ts'
+import { REBOOT_REQUEST } from '../../../crds/keys/machines.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { bindRole, MERGE } from '../../support/api/raw-api.ts'
 import { startUpgradeFleet } from '../../support/api/upgrade-fleet.ts'

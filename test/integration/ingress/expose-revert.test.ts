@@ -5,10 +5,11 @@ import * as assert from 'uvu/assert'
 import { type Api, openApi } from '../../../bin/cli/client/api.ts'
 import type { Session } from '../../../bin/cli/client/session.ts'
 import { expose } from '../../../bin/cli/ingress/expose.ts'
+import { INGRESS_CONTROLLER } from '../../../crds/keys/ingress.ts'
 import { Deployment, Service } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 
@@ -21,7 +22,7 @@ let api: Api
 test.before(async () => {
   server = await startTestServer()
   api = openApi({ kubeconfig: server.kubeconfig }, {}, () => undefined)
-  await server.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await server.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: INGRESS_CONTROLLER } })
   const labels = { app: 'web' }
   const template = { metadata: { labels }, spec: { containers: [{ name: 'web', image: 'web' }] } }
   const spec = { selector: { matchLabels: labels }, template }

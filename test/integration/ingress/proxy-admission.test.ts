@@ -7,6 +7,7 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createProxyAdmission } from '../../../controllers/namespace-isolation/proxy-admission.ts'
+import { INGRESS_CONTROLLER } from '../../../crds/keys/ingress.ts'
 import { Deployment, NetworkPolicy, Service } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
@@ -14,7 +15,7 @@ import { Subnet } from '../../../crds/subnet/subnet.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { NON_COMPOSE_PODS } from '../../../lib/domain/network/namespace-isolation.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { createTenant, type TestUser } from '../../support/auth/team.ts'
@@ -35,7 +36,7 @@ test.before(async () => {
   await writeFile(kubeconfigPath, await server.controllersKubeconfig())
   const client = connect({ kubeconfigPath })
   const log = pino({ level: 'silent' })
-  await client.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await client.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: INGRESS_CONTROLLER } })
   await client.create(Subnet, { metadata: { name: 'root' }, spec: { cidr: '10.244.0.0/16' } })
   await addMachine(1)
   const informers = {

@@ -10,12 +10,16 @@ import { type AddressInfo, createServer as createTcpServer } from 'node:net'
 import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import { WebSocket, WebSocketServer } from 'ws'
+import {
+  ACME_DIRECTORY,
+  ACME_THUMBPRINT,
+  HOST_CLAIMS,
+  INGRESS_EXCLUDE_LABEL,
+  TAKE_PORTS_ANNOTATION,
+} from '../../../crds/keys/ingress.ts'
 import { Namespace, Secret } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { ACME_DIRECTORY, ACME_THUMBPRINT } from '../../../lib/domain/ingress/acme.ts'
-import { CLAIMS } from '../../../lib/domain/ingress/claims.ts'
-import { EXCLUDE_LABEL, TAKE_PORTS_ANNOTATION } from '../../../lib/domain/ingress/machines.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { generatePrivateKey, publicKeyOf, signLeaf, validity } from '../../../lib/pki/certificates.ts'
 import { sendCommand } from '../../../node-agent/ingress/admin-socket.ts'
@@ -234,7 +238,7 @@ test('a namespace cannot take over a host, even by editing an older Ingress or f
   await create('older', { rules: [ruleOf('', pathTo('c'))] }, {}, 'other')
   await create('owner', { rules: [ruleOf('mine.example', pathTo('a', '/a')), ruleOf('*.mine.example', pathTo('a'))] })
   const rules = ['', 'mine.example', 'x.mine.example', 'new.example'].map((host) => ruleOf(host, pathTo('c')))
-  const annotations = { [CLAIMS]: '{"2000-01-01T00:00:00.000Z":["mine.example"]}' }
+  const annotations = { [HOST_CLAIMS]: '{"2000-01-01T00:00:00.000Z":["mine.example"]}' }
   const body = { metadata: { annotations }, spec: { rules } }
   await stage.admin.patch(Ingress, 'older', { namespace: 'other', type: 'merge', body })
   assert.match(await warning('older', 'HostTaken'), ': an Ingress in another namespace claimed it first')
@@ -268,7 +272,7 @@ const handOverPorts = () => patchMachine({ annotations: { [TAKE_PORTS_ANNOTATION
 test('an excluded machine releases its ports, and is not an address of the Ingress', async () => {
   await create('site', { defaultBackend: backendOf('a') })
   await eventually(() => addressesOf('site'), [{ ip: ADDRESS }])
-  await patchMachine({ labels: { [EXCLUDE_LABEL]: 'true' } })
+  await patchMachine({ labels: { [INGRESS_EXCLUDE_LABEL]: 'true' } })
   await eventually(() => addressesOf('site'), [])
   await eventually(() => outcome('http://any.example/').catch(({ code }) => code), 'ECONNREFUSED')
   await patchMachine({ labels: null })

@@ -2,18 +2,16 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../controllers/subnet/plan.ts'
+import {
+  APPLIED_BACKEND,
+  FORCE_WIREGUARD,
+  PENDING_SWITCH_ANNOTATION,
+  WIREGUARD_SUPPORT,
+} from '../../../crds/keys/network.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
-import {
-  APPLIED_BACKEND_ANNOTATION,
-  activeBackend,
-  type Backend,
-  FORCE_ANNOTATION,
-  formatBackend,
-  PENDING_SWITCH_ANNOTATION,
-  readPendingSwitch,
-} from '../../../lib/domain/network/backend.ts'
-import { SUPPORT_ANNOTATION, SUPPORTED } from '../../../lib/domain/network/wireguard.ts'
+import { activeBackend, type Backend, formatBackend, readPendingSwitch } from '../../../lib/domain/network/backend.ts'
+import { SUPPORTED } from '../../../lib/domain/network/wireguard.ts'
 import { startTestServer } from '../../support/api/api-server.ts'
 import { machine } from '../../support/objects/objects.ts'
 
@@ -33,7 +31,7 @@ async function startFleet(backend: Backend = { type: 'vxlan' }) {
   for (const [index, name] of ['m1', 'm2'].entries()) {
     await admin.create(Machine, { metadata: { name }, spec: {} } as Machine)
     await setReady(name, 'True')
-    const annotations = { [SUPPORT_ANNOTATION]: SUPPORTED, [APPLIED_BACKEND_ANNOTATION]: formatBackend(backend) }
+    const annotations = { [WIREGUARD_SUPPORT]: SUPPORTED, [APPLIED_BACKEND]: formatBackend(backend) }
     const spec = { cidr: `10.244.${index + 1}.0/24`, parent: 'net', machineName: name }
     await admin.create(Subnet, { metadata: { name, annotations }, spec })
   }
@@ -86,12 +84,12 @@ test('a new network does not wait, and each change of its port needs new checks 
   await fleet.report('m2')
   await fleet.request({ ...WIREGUARD, port: 2 })
   assert.is(await fleet.release(), 'wireguard:51820')
-  assert.is(activeBackend(await fleet.annotate('net', { [FORCE_ANNOTATION]: 'true' })).port, 2)
+  assert.is(activeBackend(await fleet.annotate('net', { [FORCE_WIREGUARD]: 'true' })).port, 2)
 })
 
 test('with an agent that would not wait, it is rejected or takes effect at once', async () => {
   await using fleet = await startFleet()
-  await fleet.annotate('m1', { [APPLIED_BACKEND_ANNOTATION]: null })
+  await fleet.annotate('m1', { [APPLIED_BACKEND]: null })
   await fleet.report('m2', 51_820)
   assert.match(
     String(await fleet.request(WIREGUARD).catch(String)),

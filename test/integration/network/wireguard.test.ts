@@ -3,8 +3,8 @@
 
 import * as assert from 'uvu/assert'
 import { describePeers } from '../../../api-server/diagnosis/explain/pod-network.ts'
+import { VXLAN_SOURCES_ANNOTATION } from '../../../crds/keys/network.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
-import { VXLAN_SOURCES_ANNOTATION } from '../../../lib/domain/network/backend.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
 import { capture } from '../../support/network/capture.ts'

@@ -4,7 +4,8 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { SERVICE_ALIASES } from '../../../crds/keys/network.ts'
+import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER, DIRECTORY_STATE } from '../../../crds/keys/volumes.ts'
 import {
   DOCKER_DNS,
   DOCKER_INIT,
@@ -12,11 +13,10 @@ import {
   FILL_FROM_IMAGE,
   IMAGE_HEALTH_CHECK,
   RUN_AS_USER,
-  SERVICE_ALIASES,
   TMPFS,
-} from '../../../crds/kubernetes/docker-annotations.ts'
+} from '../../../crds/keys/workloads.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { PersistentVolume, PersistentVolumeClaim, Pod, Secret, type Service } from '../../../crds/kubernetes/index.ts'
-import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER, DIRECTORY_STATE } from '../../../crds/machine/volume-directories.ts'
 import { findUnmountedData } from '../../../lib/domain/workloads/container-files.ts'
 import { createDnsManager } from '../../../node-agent/dns/index.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'

@@ -1,15 +1,10 @@
 // extended, deadline: 120 s
 /** Docker's restart policies, with a real Docker. */
 import * as assert from 'uvu/assert'
-import { RESTART_POLICY } from '../../../crds/kubernetes/docker-annotations.ts'
+import { INTERRUPTED_CONDITION, RESTART_POLICY } from '../../../crds/keys/workloads.ts'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { findDisruptionTarget } from '../../../lib/domain/workloads/disruption-target.ts'
-import {
-  findPodCondition,
-  hasExitedByItself,
-  INTERRUPTED,
-  INTERRUPTED_CONDITION,
-} from '../../../lib/domain/workloads/exits.ts'
+import { findPodCondition, hasExitedByItself, INTERRUPTED } from '../../../lib/domain/workloads/exits.ts'
 import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'

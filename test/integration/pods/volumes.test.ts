@@ -16,21 +16,16 @@ import { join } from 'node:path'
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { createPersistentVolumes } from '../../../controllers/persistent-volumes/index.ts'
+import { LABEL } from '../../../crds/keys/containers.ts'
+import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER, DIRECTORY_STATE, PINNED_TO } from '../../../crds/keys/volumes.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { ConfigMap, Event, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import {
-  DIRECTORY_MACHINE,
-  DIRECTORY_PROVISIONER,
-  DIRECTORY_STATE,
-  directoryState,
-} from '../../../crds/machine/volume-directories.ts'
+import { directoryState } from '../../../crds/machine/volume-directories.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
-import { PINNED_TO } from '../../../lib/domain/data-copies/volume-affinity.ts'
-import { LABEL } from '../../../node-agent/pods/engine.ts'
 import { stageSubPath } from '../../../node-agent/pods/volumes/sub-path.ts'
 import { connectAsMachine } from '../../support/api/machine-client.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'

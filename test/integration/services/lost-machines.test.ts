@@ -1,9 +1,9 @@
 // deadline: 180 s
 /** Connections to a machine that is lost, partitioned, rebooted or removed. The test plays the subnet controller. */
 import * as assert from 'uvu/assert'
+import { BOOT_ANNOTATION } from '../../../crds/keys/network.ts'
 import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
-import { BOOT_ANNOTATION } from '../../../lib/domain/network/boot.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { readKeepaliveSysctls } from '../../../node-agent/lost-machines/keepalive.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'

@@ -14,9 +14,9 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../crds/index.ts'
+import { ACCEPT_EMPTY } from '../../../crds/keys/backups.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import type { CopyStatus } from '../../../crds/machine/data-copy.ts'
-import { ACCEPT_EMPTY } from '../../../lib/domain/backups/empty-backups.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { type KubectlOptions, recentKubectl } from '../../support/clients/kubectl.ts'

@@ -2,15 +2,13 @@
 /** The facts that every user may read, the commands that depend on them, and the server's rules for sites and Compose. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { ACME_ZONES, INGRESS_CONTROLLER, INGRESS_EXCLUDE_LABEL, TRUSTED_PROXIES } from '../../../crds/keys/ingress.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { ACME_ZONES } from '../../../lib/domain/ingress/acme.ts'
 import { SHARE_HOSTS } from '../../../lib/domain/ingress/annotations.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/domain/ingress/class.ts'
-import { EXCLUDE_LABEL } from '../../../lib/domain/ingress/machines.ts'
-import { TRUSTED_PROXIES } from '../../../lib/domain/ingress/proxies.ts'
+import { CLASS_NAME } from '../../../lib/domain/ingress/class.ts'
 import { FLEET_INFO_PATH, SERVER_FEATURES } from '../../../lib/domain/server-api/fleet-info.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { createTenant, type TestUser } from '../../support/auth/team.ts'
@@ -26,7 +24,7 @@ test.before(async () => {
   server = await startTestServer()
   program = (await kubectls()).at(-1) as Kubectl
   tenant = await createTenant(server, 'shop')
-  await server.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await server.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: INGRESS_CONTROLLER } })
   await server.admin.create(Machine, { metadata: { name: 'm1' } })
   await succeed(server, 'acme enable --directory https://ca.example/directory --email private@shop.example')
   await succeed(server, 'acme zone set shop.example --namespaces shop,private --delegated')
@@ -136,7 +134,10 @@ test('kubectl shows the warnings about the ingress settings', async () => {
   const { stderr } = await kubectl(server, `annotate --overwrite ingressclass/${CLASS_NAME} ${annotations}`)
   assert.match(stderr, 'any client can forge its address')
   assert.match(stderr, 'cannot order or renew Secret default/web-http-tls')
-  assert.match((await kubectl(server, `label node/m1 ${EXCLUDE_LABEL}=true`)).stderr, 'every machine is excluded')
+  assert.match(
+    (await kubectl(server, `label node/m1 ${INGRESS_EXCLUDE_LABEL}=true`)).stderr,
+    'every machine is excluded',
+  )
 })
 
 test('"acme status -n" shows only the certificates of that namespace', async () => {

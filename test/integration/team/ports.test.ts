@@ -1,9 +1,9 @@
 /** The ports of the machines, as tenants and administrators request them with kubectl. */
 import * as assert from 'uvu/assert'
 import { Machine, Service } from '../../../crds/index.ts'
+import { ALLOWED_PORTS, PORT_CLAIMS } from '../../../crds/keys/network.ts'
 import type { FleetReport } from '../../../lib/domain/diagnosis/report.ts'
-import { ALLOWED_PORTS } from '../../../lib/domain/ports/allowed-ports.ts'
-import { PORT_CLAIMS, readPrivilegedClaims } from '../../../lib/domain/ports/claims.ts'
+import { readPrivilegedClaims } from '../../../lib/domain/ports/claims.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { createTenant, createUser, type TestUser } from '../../support/auth/team.ts'
 import { runCommand } from '../../support/clients/cli.ts'

@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { AdmissionPlugin } from '../../../api-server/registry/admission.ts'
 import { ClusterRoleBinding, Machine, Namespace, RoleBinding, Secret, ServiceAccount } from '../../../crds/index.ts'
+import { FORCE_FINISH_ANNOTATION } from '../../../crds/keys/access.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import {
   CA_ROTATION_SECRET,
   encodeCaRotation,
-  FORCE_FINISH_ANNOTATION,
   readCaRotation,
   type Stage,
 } from '../../../lib/domain/access/ca-rotation.ts'

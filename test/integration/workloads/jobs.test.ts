@@ -1,7 +1,7 @@
 /** `kubectl wait` for Jobs, with the real API server and machines that start every pod immediately. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { readFailedRun } from '../../../controllers/workloads/cron-job/failed-run.ts'
+import { FailedRunJson } from '../../../crds/keys/json/workloads.ts'
 import { CronJob, Event, Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { kubectls } from '../../support/clients/kubectl.ts'
@@ -128,7 +128,7 @@ test('a CronJob remembers a failed run whose Job is deleted at once', async () =
   const jobTemplate = { spec: { template, backoffLimit: 0 } }
   const spec = { schedule: '@every 1s', failedJobsHistoryLimit: 0, jobTemplate } as CronJob['spec']
   await fleet.admin.create(CronJob, { metadata: { name: 'failing' }, spec }, NAMESPACE)
-  const recorded = async () => readFailedRun(await fleet.admin.get(CronJob, 'failing', NAMESPACE))
+  const recorded = async () => FailedRunJson.read(await fleet.admin.get(CronJob, 'failing', NAMESPACE))
   const { job, reason } = await until(recorded, { what: 'the record of the failure', timeoutMs: 20_000 })
   assert.is(reason, 'BackoffLimitExceeded')
   await fleet.admin.patch(CronJob, 'failing', { ...NAMESPACE, type: 'merge', body: { spec: { suspend: true } } })

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { DataCopy, Namespace, PersistentVolume, PersistentVolumeClaim, RoleBinding } from '../../../crds/index.ts'
-import { SCRATCH } from '../../../lib/domain/data-copies/deleted-claims.ts'
+import { SCRATCH } from '../../../crds/keys/volumes.ts'
 import { NAMESPACE } from '../operator/manifests.ts'
 import type { Operator } from '../operator/operator.ts'
 import { ClaimWorkload } from '../operator/stateful.ts'

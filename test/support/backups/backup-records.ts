@@ -1,6 +1,7 @@
 /** VolumeBackups and DataCopies for the tests of retention and its diagnosis. */
-import { REPLICA_ORDINALS, REPLICA_SERIES } from '../../../crds/backup/replica-backups.ts'
+
 import { type BackupStatus, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import { REPLICA_ORDINALS, REPLICA_SERIES } from '../../../crds/keys/backups.ts'
 import { type CopyStatus, DataCopy } from '../../../crds/machine/data-copy.ts'
 
 /** `time` is the day and hour in March 2026, such as `09T12`. It is also the snapshot's ID. */

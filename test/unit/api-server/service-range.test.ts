@@ -2,12 +2,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chooseServiceCidr } from '../../../api-server/service-range.ts'
+import { SERVICE_CIDR_ANNOTATION } from '../../../crds/keys/network.ts'
 import { parseRange } from '../../../crds/subnet/ipv4-range.ts'
-import {
-  parseServiceRange,
-  publishedServiceRange,
-  SERVICE_CIDR_ANNOTATION,
-} from '../../../crds/subnet/service-range.ts'
+import { parseServiceRange, publishedServiceRange } from '../../../crds/subnet/service-range.ts'
 
 const test = suite('the Service range')
 

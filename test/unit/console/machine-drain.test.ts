@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { drainOf } from '../../../bin/console/page/machines/machine-drain.ts'
+import { DRAIN_TAINT } from '../../../crds/keys/machines.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { DRAIN_TAINT } from '../../../crds/machine/drain.ts'
 import { machine, unit } from '../../support/objects/objects.ts'
 
 const test = suite('drain progress')

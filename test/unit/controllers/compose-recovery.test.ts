@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Displacement, type Plan, plan, type Service } from '../../../controllers/compose-recovery/plan.ts'
-import { EXITS } from '../../../lib/domain/workloads/exits.ts'
+import { EXITS } from '../../../crds/keys/workloads.ts'
 
 const test = suite('recovery of Compose services')
 const DAY_MS = 86_400_000

@@ -1,14 +1,14 @@
 /** Derives the announcement of a ready, annotated Pod or Unit, using its first port. Pure. */
 
+import { ANNOUNCE, ANNOUNCE_NAMES } from '../../../../crds/keys/access.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { isPodAvailable } from '../../../../lib/domain/workloads/pod-state.ts'
 import { isServing } from '../../../../lib/domain/workloads/unit-state.ts'
 import type { Fault } from '../projection/projection.ts'
-import { ANNOUNCE_NAMES, type AnnounceNames } from './names.ts'
+import type { AnnounceNames } from './names.ts'
 
-export const ANNOUNCE = 'flotilla.dev/announce'
 const ROOT = '/services'
 /** A single key component that etcd does not treat as hidden. */
 export const SERVICE_NAME = /^[A-Za-z0-9][\w.-]*$/

@@ -4,6 +4,7 @@
  * existed before or was overwritten since belongs to a client and is left alone.
  */
 
+import { ANNOUNCE } from '../../../../crds/keys/access.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { Namespace, Pod } from '../../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../../crds/machine/machine.ts'
@@ -15,7 +16,7 @@ import { type Failure, isFailure } from '../failure.ts'
 import { type Draft, decide, type Write } from '../operations.ts'
 import type { ReportFault } from '../projection/projected-keys.ts'
 import type { Node, NodeLookup, Tree } from '../tree.ts'
-import { ANNOUNCE, type Announcement, toAnnouncement } from './announcement.ts'
+import { type Announcement, toAnnouncement } from './announcement.ts'
 import { AnnounceNames } from './names.ts'
 
 export interface AnnouncedKeys {

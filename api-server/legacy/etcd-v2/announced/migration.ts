@@ -1,5 +1,6 @@
 /** Release 0.1.0 let every pod announce any name. The upgrade grants each namespace the names that it uses. */
 
+import { ANNOUNCE, ANNOUNCE_NAMES } from '../../../../crds/keys/access.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
 import {
@@ -16,8 +17,8 @@ import { templateOf } from '../../../../crds/kubernetes/pod/template.ts'
 import type { Migration } from '../../../migrations/migration.ts'
 import { objectOf } from '../../../registry/entry.ts'
 import type { Registry } from '../../../registry/registry.ts'
-import { ANNOUNCE, SERVICE_NAME } from './announcement.ts'
-import { ANNOUNCE_NAMES, ANY, DEFAULT_NAMESPACE, listedNames } from './names.ts'
+import { SERVICE_NAME } from './announcement.ts'
+import { ANY, DEFAULT_NAMESPACE, listedNames } from './names.ts'
 
 /** Templates count too, because a workload may have no pod at the time of the upgrade. */
 const ANNOUNCERS = [Pod, Deployment, ReplicaSet, ReplicationController, StatefulSet, DaemonSet, CronJob] as Kind[]

@@ -1,8 +1,7 @@
 /** Which namespaces may announce pods under which service names. The keys themselves do not contain a namespace. */
-import type { ApiObject } from '../../../../crds/kind/kind.ts'
 
-/** On a Namespace: the comma-separated service names that its pods may announce, or `*` for all. */
-export const ANNOUNCE_NAMES = 'flotilla.dev/announce-names'
+import { ANNOUNCE_NAMES } from '../../../../crds/keys/access.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 
 export const ANY = '*'
 /** This namespace's Services also select Units, so it shares their names unless it has its own list. */

@@ -1,5 +1,6 @@
 /** `flotilla ingress dns set-address`: sets the annotation with a machine's public address. The server validates it. */
-import { PUBLIC_ADDRESS, publicAddressOf } from '../../../../crds/machine/public-address.ts'
+import { PUBLIC_ADDRESS } from '../../../../crds/keys/ingress.ts'
+import { publicAddressOf } from '../../../../crds/machine/public-address.ts'
 import { isPublicAddress } from '../../../../crds/subnet/ipv4-range.ts'
 import { MACHINES } from '../../../../lib/client/resources.ts'
 import { requireFeature } from '../../client/fleet-info.ts'

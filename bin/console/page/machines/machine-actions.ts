@@ -1,10 +1,11 @@
 /** Machine actions, equivalent to `flotilla cordon`, `uncordon`, `drain` and `reboot`. */
 import { h } from 'preact'
+import { REBOOT_REQUEST } from '../../../../crds/keys/machines.ts'
 import { isDraining, withDrain, withoutDrain } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { hasActiveRequest } from '../../../../lib/domain/machines/drain-request.ts'
-import { REBOOT_REQUEST, wantsReboot } from '../../../../lib/domain/update/reboot-locks.ts'
+import { wantsReboot } from '../../../../lib/domain/update/reboot-locks.ts'
 import type { Action } from '../components/actions.tsx'
 import { DryRunResult } from '../components/dry-run-result.tsx'
 import { patchWithRetry } from '../data/patch-with-retry.ts'

@@ -1,10 +1,9 @@
 /** Parses the Events in which the API server records users' changes (source `people`). */
+
+import { DIFF_ANNOTATION, USER_ANNOTATION } from '../../../../crds/keys/server.ts'
 import type { Event } from '../../../../crds/kubernetes/event.ts'
 import type { ObjectRef } from '../../../../lib/domain/diagnosis/report.ts'
 import { groupOf } from '../kinds.ts'
-
-const USER = 'flotilla.dev/user'
-const DIFF = 'flotilla.dev/diff'
 
 export interface UserChange {
   readonly key: string
@@ -18,7 +17,7 @@ export interface UserChange {
 }
 
 export function parseUserChange({ message = '', involvedObject, metadata, ...event }: Event): UserChange {
-  const user = metadata.annotations?.[USER] ?? ''
+  const user = metadata.annotations?.[USER_ANNOTATION] ?? ''
   // Skips the user name, which may itself contain " it".
   const begin = message.startsWith(user) ? user.length : 0
   const at = message.slice(begin).search(/ it(?::|$)/)
@@ -30,7 +29,7 @@ export function parseUserChange({ message = '', involvedObject, metadata, ...eve
     before: message.slice(0, cut),
     object: at < 0 ? undefined : { kind, group: groupOf(apiVersion), namespace, name },
     after: message.slice(cut + ' it'.length),
-    diff: metadata.annotations?.[DIFF],
+    diff: metadata.annotations?.[DIFF_ANNOTATION],
   }
 }
 

@@ -1,7 +1,8 @@
 /** Detail view of a unit or a set. */
 import { useMemo, useState } from 'preact/hooks'
+import { INSTANCE_OF } from '../../../../crds/keys/workloads.ts'
 import type { Unit as UnitObject } from '../../../../crds/unit/unit.ts'
-import { INSTANCE_OF, isParent } from '../../../../crds/unit/unit-set.ts'
+import { isParent } from '../../../../crds/unit/unit-set.ts'
 import { stateDirectories } from '../../../../lib/domain/backups/state-directories.ts'
 import { Actions } from '../components/actions.tsx'
 import { Explanation } from '../components/explanation.tsx'

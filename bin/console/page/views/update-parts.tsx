@@ -1,4 +1,6 @@
 /** Panels of the rollout view. */
+
+import { USER_ANNOTATION } from '../../../../crds/keys/server.ts'
 import type { Event } from '../../../../crds/kubernetes/event.ts'
 import { lastSeenMs } from '../components/events.tsx'
 import { formatCount, pluralize } from '../components/indicators.tsx'
@@ -16,7 +18,7 @@ export function HaltedBy({ name }: { readonly name: string }) {
     `/api/v1/namespaces/default/events?fieldSelector=${encodeURIComponent(selector)}`,
   )
   const last = items.toSorted((one, other) => lastSeenMs(other) - lastSeenMs(one))[0]
-  const user = last?.metadata.annotations?.['flotilla.dev/user']
+  const user = last?.metadata.annotations?.[USER_ANNOTATION]
   if (last === undefined || user === undefined) return null
   return (
     <span>

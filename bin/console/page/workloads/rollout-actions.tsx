@@ -1,6 +1,6 @@
 /** The buttons that restart a workload and roll back its last deployment. */
 import { useState } from 'preact/hooks'
-import { PROJECT_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import { PROJECT_LABEL } from '../../../../crds/keys/compose.ts'
 import {
   type History,
   REVISIONS,

@@ -1,4 +1,6 @@
 /** The button that stops a workload, or starts it again. */
+
+import { STOPPED_REPLICAS } from '../../../../crds/keys/workloads.ts'
 import { isServiceObject, SERVICE_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import { objectPath } from '../../../../lib/client/resources.ts'
 import { SERVICE_PATH, type ServiceRequest } from '../../../../lib/domain/server-api/project-commands.ts'
@@ -9,8 +11,6 @@ import type { Workload } from './workloads.ts'
 
 type Behavior = Pick<Action, 'effect' | 'run'>
 
-/** On a workload outside Compose: the number of replicas that a start restores. */
-const STOPPED_REPLICAS = 'flotilla.dev/stopped-replicas'
 const SCALED_KINDS: readonly PageKind[] = [KINDS.deployment, KINDS.statefulSet]
 
 export function StopActions({ type, workload }: { readonly type: PageKind; readonly workload: Workload }) {

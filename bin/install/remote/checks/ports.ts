@@ -1,7 +1,7 @@
 /** The ports that a host's new roles need, and whether other programs hold them. Pure. */
 
 import { isLoopback } from '../../../../api-server/managed-etcd/addresses.ts'
-import { EXCLUDE_LABEL } from '../../../../lib/domain/ingress/machines.ts'
+import { INGRESS_EXCLUDE_LABEL } from '../../../../crds/keys/ingress.ts'
 import type { ExaminedHost, ListeningSocket } from './facts.ts'
 import { commandBlock, error, type Problem, warning } from './finding.ts'
 import type { FleetState } from './fleet-state.ts'
@@ -39,11 +39,11 @@ export function formatPort({ number, protocol, purpose }: Port): string {
 }
 
 export function servesIngress({ labels }: ExaminedHost): boolean {
-  return labels[EXCLUDE_LABEL] !== 'true'
+  return labels[INGRESS_EXCLUDE_LABEL] !== 'true'
 }
 
 export function describeIngressExclusion({ target }: ExaminedHost): string {
-  return `To keep the Ingress off this host, list it as ${target},label=${EXCLUDE_LABEL}=true`
+  return `To keep the Ingress off this host, list it as ${target},label=${INGRESS_EXCLUDE_LABEL}=true`
 }
 
 export function checkPorts(host: ExaminedHost, fleet: FleetState): Problem[] {

@@ -1,10 +1,10 @@
 /** The parts of a feature: the annotations that it parses, and the route for which it renders HAProxy's rules. */
 import { isIP } from 'node:net'
+import { INGRESS_PREFIX } from '../../../../crds/keys/ingress.ts'
 import type { Pattern } from '../pattern.ts'
 import type { User } from '../secrets.ts'
 import { isTemplate } from '../syntax.ts'
 
-export const OWN = 'ingress.flotilla.dev/'
 export const NGINX = 'nginx.ingress.kubernetes.io/'
 
 /** The expected form, and a parser that returns undefined for an invalid value. */
@@ -29,7 +29,7 @@ export function option<T>(
   more: Partial<Option<T>> = {},
 ): Option<T> {
   const [own, ...nginx] = typeof names === 'string' ? [names, names] : names
-  return { format, ...more, keys: [OWN + own, ...nginx.map((name) => NGINX + name), ...(more.keys ?? [])] }
+  return { format, ...more, keys: [INGRESS_PREFIX + own, ...nginx.map((name) => NGINX + name), ...(more.keys ?? [])] }
 }
 
 export const ACCESS = { controls: 'access' } as const

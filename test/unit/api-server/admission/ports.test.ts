@@ -5,8 +5,8 @@ import { unitPortWarnings } from '../../../../api-server/admission/unit-ports.ts
 import { objectOf } from '../../../../api-server/registry/entry.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { Service, Unit } from '../../../../crds/index.ts'
+import { PORT_CLAIMS } from '../../../../crds/keys/network.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
-import { PORT_CLAIMS } from '../../../../lib/domain/ports/claims.ts'
 import { withRegistry } from '../registry/with-registry.ts'
 
 const test = suite('admission of changes to ports')

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { newAuthority } from '../../../../api-server/pki/authorities.ts'
+import { CA_EXPIRY_ANNOTATION, USER_TOKEN_TYPE } from '../../../../crds/keys/access.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
-import { CA_EXPIRY_ANNOTATION, USER_TOKEN_TYPE } from '../../../../lib/domain/access/user-token.ts'
 import { manifest } from '../../../support/objects/workload-objects.ts'
 import { ago, assessFirst, condition, createTestDiagnoser, LOST, machine, READY, stored } from './fixtures.ts'
 

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { explainMachine } from '../../../../api-server/diagnosis/explain/machine.ts'
+import { REBOOT_REQUEST } from '../../../../crds/keys/machines.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import {
@@ -9,7 +10,6 @@ import {
   suggestUpdateSteps,
   summarizeUpdate,
 } from '../../../../lib/domain/diagnosis/update.ts'
-import { REBOOT_REQUEST } from '../../../../lib/domain/update/reboot-locks.ts'
 
 const test = suite('why for pending updates')
 const NOW = new Date('2026-05-01T10:00:00Z')

@@ -1,14 +1,10 @@
 /** Where the diagnosis draws the line between healthy, progressing and failed. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { BACKUP_STATUS_ANNOTATION } from '../../../../api-server/backups/status.ts'
+import { BACKUP_STATUS_ANNOTATION } from '../../../../crds/keys/backups.ts'
+import { ONE_OFF_LABEL } from '../../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import {
-  MANAGED_BY,
-  MANAGED_BY_LABEL,
-  ONE_OFF_LABEL,
-  SERVICE_LABEL,
-} from '../../../../crds/kubernetes/compose-labels.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL, SERVICE_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import {
   deployment,
   jobSpec,

@@ -1,8 +1,8 @@
 /** Init containers, sidecars, NetworkPolicies and local volumes in the diagnosis of a pod. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { IMAGE_HEALTH_CHECK } from '../../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { IMAGE_HEALTH_CHECK } from '../../../../crds/kubernetes/docker-annotations.ts'
 import { copyOn } from '../../../support/objects/running-objects.ts'
 import { manifest } from '../../../support/objects/workload-objects.ts'
 import {

@@ -5,8 +5,8 @@ import { EXEMPTIONS, findRule } from '../../../../api-server/diagnosis/rules.ts'
 import { extendSeries } from '../../../../controllers/failures/series.ts'
 import { CONTROLLERS_LEASE } from '../../../../crds/group.ts'
 import { type Event, KINDS, type Pod } from '../../../../crds/index.ts'
+import { REBOOT_BLOCKED } from '../../../../crds/keys/machines.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { REBOOT_BLOCKED } from '../../../../lib/domain/update/reboot-locks.ts'
 import {
   deployment,
   jobSpec,

@@ -1,8 +1,9 @@
 /** Deletions, custom resources, autoscalers and CronJobs that make no progress. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { hashContainers, LAST_FAILED_RUN } from '../../../../controllers/workloads/cron-job/failed-run.ts'
+import { hashContainers } from '../../../../controllers/workloads/cron-job/failed-run.ts'
 import { SCHEDULED } from '../../../../controllers/workloads/cron-job/plan.ts'
+import { LAST_FAILED_RUN } from '../../../../crds/keys/workloads.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { claim, deployment, jobSpec, manifest, podSpec } from '../../../support/objects/workload-objects.ts'
 import {

@@ -12,8 +12,8 @@ import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { type Cleanup, startRegistry } from '../../../../api-server/running-registry.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
 import { Machine, Secret } from '../../../../crds/index.ts'
+import { AUTHORITIES_ANNOTATION } from '../../../../crds/keys/access.ts'
 import {
-  AUTHORITIES_ANNOTATION,
   buildCaRotationSecret,
   CA_ROTATION_SECRET,
   encodeCaRotation,

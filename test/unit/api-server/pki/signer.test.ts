@@ -2,11 +2,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type CsrContext, evaluateCsr, type Verdict } from '../../../../api-server/pki/signer.ts'
+import { MACHINE_SIGNER, SERVER_SIGNER } from '../../../../crds/keys/access.ts'
 import {
   MACHINE_BOOTSTRAPPERS_GROUP,
-  MACHINE_SIGNER,
   SERVER_BOOTSTRAPPERS_GROUP,
-  SERVER_SIGNER,
 } from '../../../../lib/domain/access/bootstrap-token.ts'
 
 const test = suite('the signer')

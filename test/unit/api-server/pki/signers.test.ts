@@ -9,10 +9,10 @@ import { objectOf } from '../../../../api-server/registry/entry.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import type { Store } from '../../../../api-server/store/store.ts'
 import { CertificateSigningRequest, Secret } from '../../../../crds/index.ts'
+import { MACHINE_SIGNER } from '../../../../crds/keys/access.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import {
   MACHINE_BOOTSTRAPPERS_GROUP,
-  MACHINE_SIGNER,
   newToken,
   TOKEN_NAMESPACE,
   tokenSecret,

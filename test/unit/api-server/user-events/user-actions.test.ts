@@ -1,14 +1,10 @@
 /** The Events that record user actions, derived from the object before and after a write. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import {
-  changedLines,
-  DIFF_ANNOTATION,
-  describeChange,
-  pluralKind,
-} from '../../../../api-server/user-events/event-messages.ts'
+import { changedLines, describeChange, pluralKind } from '../../../../api-server/user-events/event-messages.ts'
 import { classifyChange } from '../../../../api-server/user-events/user-actions.ts'
 import { Deployment, Machine, Secret, Unit, UpdatePolicy } from '../../../../crds/index.ts'
+import { DIFF_ANNOTATION } from '../../../../crds/keys/server.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { diffFields } from '../../../../lib/domain/history/field-differences.ts'
 

@@ -6,7 +6,7 @@ import { repeatsServer, withOverrides } from '../../../../bin/compose/commands/o
 import type { ComposeProject } from '../../../../bin/compose/schema.ts'
 import { createProgram } from '../../../../bin/program.ts'
 import { wasInterrupted } from '../../../../controllers/workloads/job/compose.ts'
-import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import { ONE_OFF_LABEL } from '../../../../crds/keys/compose.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { projectLabels } from '../../../../lib/domain/compose/names.ts'
 import { createLineParser } from '../../../support/commands/parse.ts'

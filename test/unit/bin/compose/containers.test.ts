@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { FleetFacts, LocalFile } from '../../../../bin/compose/mapping/input.ts'
 import { losesText } from '../../../../bin/compose/variables/templates.ts'
-import { DOCKER_INIT, TMPFS } from '../../../../crds/kubernetes/docker-annotations.ts'
+import { DOCKER_INIT, TMPFS } from '../../../../crds/keys/workloads.ts'
 import {
   checkFileOwners,
   checkTmpfs,

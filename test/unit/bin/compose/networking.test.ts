@@ -2,10 +2,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Routing } from '../../../../bin/cli/ingress/objects.ts'
+import { ACME_DIRECTORY, INGRESS_CONTROLLER } from '../../../../crds/keys/ingress.ts'
+import { ALL_PORTS, SERVICE_ALIASES } from '../../../../crds/keys/network.ts'
 import { selects } from '../../../../crds/kind/label-selector.ts'
-import { ALL_PORTS, SERVICE_ALIASES } from '../../../../crds/kubernetes/docker-annotations.ts'
-import { ACME_DIRECTORY } from '../../../../lib/domain/ingress/acme.ts'
-import { CLASS_NAME, CONTROLLER_NAME } from '../../../../lib/domain/ingress/class.ts'
+import { CLASS_NAME } from '../../../../lib/domain/ingress/class.ts'
 import type { Json } from '../../../support/api/raw-api.ts'
 import { assertMessages, type Mapped, map } from './mapped-project.ts'
 
@@ -26,7 +26,7 @@ function allows(mapped: Mapped, type: 'Ingress' | 'Egress', service: string, pee
 
 function routingWith(ingresses: readonly Json[] = []): { routing: Routing } {
   const metadata = { name: CLASS_NAME, annotations: { [ACME_DIRECTORY]: 'https://ca.example/directory' } }
-  const ingressClass: Json = { metadata, spec: { controller: CONTROLLER_NAME } }
+  const ingressClass: Json = { metadata, spec: { controller: INGRESS_CONTROLLER } }
   const created = ingresses.map((ingress) => {
     return { ...ingress, metadata: { ...ingress.metadata, creationTimestamp: '2026-01-01T00:00:00Z' } }
   })

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { KEY_RULES } from '../../../../bin/compose/mapping/keys.ts'
 import { findSubstitutedWords } from '../../../../bin/compose/substitutions.ts'
-import { IMAGE_HEALTH_CHECK, RESTART_POLICY, RUN_AS_USER } from '../../../../crds/kubernetes/docker-annotations.ts'
+import { IMAGE_HEALTH_CHECK, RESTART_POLICY, RUN_AS_USER } from '../../../../crds/keys/workloads.ts'
 import { expandVariables } from '../../../../node-agent/pods/container-options.ts'
 import { assertMessages, map } from './mapped-project.ts'
 

@@ -2,8 +2,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { FleetMachines, LocalPath } from '../../../../bin/compose/mapping/input.ts'
-import { FILE_OWNERS, FILL_FROM_IMAGE } from '../../../../crds/kubernetes/docker-annotations.ts'
-import { SAME_MACHINE_AS } from '../../../../crds/machine/volume-directories.ts'
+import { SAME_MACHINE_AS } from '../../../../crds/keys/volumes.ts'
+import { FILE_OWNERS, FILL_FROM_IMAGE } from '../../../../crds/keys/workloads.ts'
 import type { Json } from '../../../support/api/raw-api.ts'
 import { assertMessages, DIRECTORY, type Mapped, map } from './mapped-project.ts'
 

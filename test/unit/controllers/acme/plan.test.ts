@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { RENEW_AT } from '../../../../crds/keys/ingress.ts'
 import { parseToken, parseTsigKey } from '../../../../lib/domain/acme/credentials.ts'
 import { chooseRenewalMs, renewalTimeMs } from '../../../../lib/domain/acme/renewal.ts'
 import { checkNamespace, findZone, parseServer } from '../../../../lib/domain/acme/zones.ts'
-import { RENEW_AT } from '../../../../lib/domain/ingress/acme.ts'
 
 const test = suite('ACME plans')
 const DAY = 86_400_000

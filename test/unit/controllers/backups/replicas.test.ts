@@ -10,13 +10,13 @@ import { pauseLimitSeconds } from '../../../../crds/backup/backup-policy.ts'
 import {
   type BackupStatus,
   completedBackups,
-  IMPORTED,
   sourceFor,
   type VolumeBackup,
 } from '../../../../crds/backup/volume-backup.ts'
 import type { Machine, RestoreTest } from '../../../../crds/index.ts'
+import { CLAIMS_ANNOTATION, IMPORTED_SNAPSHOT, PRIMARY_ANNOTATION } from '../../../../crds/keys/backups.ts'
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../crds/kubernetes/index.ts'
-import { CLAIMS_ANNOTATION, isPrimary, PRIMARY_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
+import { isPrimary } from '../../../../crds/kubernetes/replicated-claims.ts'
 import type { CopyStatus, DataCopy } from '../../../../crds/machine/data-copy.ts'
 import { listBackupCandidates, type ReplicaFacts } from '../../../../lib/domain/backups/choose-replica.ts'
 import { judgeBackups } from '../../../../lib/domain/backups/health.ts'
@@ -198,7 +198,7 @@ test("a new series does not expire the earlier one's backups", () => {
 
 test('a set that started empty in a new fleet is not restored from its own backup by default', () => {
   for (const earlier of [backup(1, '07T12'), completedBackup('07T12', {}, 'data-pg-0')]) {
-    earlier.metadata.annotations = { [IMPORTED]: 'true' }
+    earlier.metadata.annotations = { [IMPORTED_SNAPSHOT]: 'true' }
     const choose = (totalBytes: number, snapshot?: string): VolumeBackup => {
       const newest = backup(2, '09T12', { ...ofReplicas('new'), totalBytes, snapshotID: 'ab' })
       return chooseBackup([newest, earlier], sourceFor(claim(0).metadata), { copies: [copy(0)], snapshot }).backup

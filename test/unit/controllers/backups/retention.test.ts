@@ -9,7 +9,8 @@ import {
   trackRetention,
 } from '../../../../crds/backup/retention.ts'
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
-import { ACCEPT_EMPTY, findSuddenlyEmpty } from '../../../../lib/domain/backups/empty-backups.ts'
+import { ACCEPT_EMPTY } from '../../../../crds/keys/backups.ts'
+import { findSuddenlyEmpty } from '../../../../lib/domain/backups/empty-backups.ts'
 import type { Copy } from '../../../../lib/domain/data-copies/copies.ts'
 import { explainRetention, selectExpired } from '../../../../lib/domain/restic/expiry.ts'
 import { IMAGE_TRIGGER } from '../../../../lib/domain/restic/images.ts'

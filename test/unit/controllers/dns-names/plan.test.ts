@@ -5,11 +5,11 @@ import { findDnsCutoff, findDnsWait } from '../../../../controllers/dns-names/de
 import { plan } from '../../../../controllers/dns-names/plan.ts'
 import type { Records } from '../../../../controllers/dns-names/records.ts'
 import { buildStatus } from '../../../../controllers/dns-names/status.ts'
-import { REBOOT_LOCK_ANNOTATION } from '../../../../controllers/update/reboot-lock.ts'
 import type { DNSName } from '../../../../crds/dns/dns-name.ts'
+import { INGRESS_EXCLUDE_LABEL, PUBLIC_ADDRESS } from '../../../../crds/keys/ingress.ts'
+import { REBOOT_LOCK_ANNOTATION } from '../../../../crds/keys/machines.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { PUBLIC_ADDRESS } from '../../../../crds/machine/public-address.ts'
-import { EXCLUDE_LABEL, FIREWALL_BLOCKED } from '../../../../lib/domain/ingress/machines.ts'
+import { FIREWALL_BLOCKED } from '../../../../lib/domain/ingress/machines.ts'
 import { withIsolation } from '../../../support/objects/network-conditions.ts'
 import {
   addressOf,
@@ -64,7 +64,7 @@ test('lost, failing, isolated, firewalled, excluded, leaving and deleted machine
   const firewalled = [condition('Ready', 'True'), condition('IngressReady', 'True', FIREWALL_BLOCKED)]
   for (const conditions of [LOST, PROXY_FAILED, isolated, firewalled])
     assert.equal(choose([M1, proxyMachine(2, conditions)]), [A1], JSON.stringify(conditions))
-  assert.equal(choose([M1, proxyMachine(2, SERVING, { labels: { [EXCLUDE_LABEL]: 'true' } })]), [A1])
+  assert.equal(choose([M1, proxyMachine(2, SERVING, { labels: { [INGRESS_EXCLUDE_LABEL]: 'true' } })]), [A1])
   assert.equal(choose([M1, LEAVING]), [A1])
   assert.equal(choose([M1]), [A1])
 })

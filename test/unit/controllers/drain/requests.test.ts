@@ -1,21 +1,23 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/drain/requests/plan.ts'
-import { REBOOT_LOCK_ANNOTATION, restoreMachine, UNDO_ANNOTATION } from '../../../../controllers/update/reboot-lock.ts'
+import { restoreMachine } from '../../../../controllers/update/reboot-lock.ts'
+import { REBOOT_LOCK_ANNOTATION, UPDATE_UNDO } from '../../../../crds/keys/machines.ts'
+import { REQUESTED_BY } from '../../../../crds/keys/volumes.ts'
 import type { CopyStatus, DataCopy } from '../../../../crds/machine/data-copy.ts'
 import { withDrain } from '../../../../crds/machine/drain.ts'
 import type { DrainMove, DrainRequest, DrainStatus } from '../../../../crds/machine/drain-fields.ts'
 import type { LeftBehindData } from '../../../../crds/machine/left-behind-data.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { TransferStatus, VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
-import { REQUESTED_BY, requestKey } from '../../../../lib/domain/machines/drain-request.ts'
+import { requestKey } from '../../../../lib/domain/machines/drain-request.ts'
 import { etcdMembers } from '../../../support/etcd/etcd-members.ts'
 import { machine, unit } from '../../../support/objects/objects.ts'
 import { copyOn } from '../../../support/objects/running-objects.ts'
 
 const test = suite('plan of a drain request')
 const DB = 'unit/db.service'
-const REBOOTING = { [REBOOT_LOCK_ANNOTATION]: '', [UNDO_ANNOTATION]: 'cordon' }
+const REBOOTING = { [REBOOT_LOCK_ANNOTATION]: '', [UPDATE_UNDO]: 'cordon' }
 
 interface State {
   readonly request?: Partial<DrainRequest>

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { listComposeBackends } from '../../../../controllers/endpoint-slices/compose.ts'
-import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import { ONE_OFF_LABEL } from '../../../../crds/keys/compose.ts'
 import type { Pod, Service } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { selectEndpoints } from '../../../../node-agent/services/endpoints.ts'

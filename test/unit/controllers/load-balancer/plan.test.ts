@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/load-balancer/plan.ts'
+import { PORT_CLAIMS } from '../../../../crds/keys/network.ts'
 import type { Service } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { PORT_CLAIMS } from '../../../../lib/domain/ports/claims.ts'
 import { isolated, withIsolation } from '../../../support/objects/network-conditions.ts'
 import { machine } from '../../../support/objects/objects.ts'
 

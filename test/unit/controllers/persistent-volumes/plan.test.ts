@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { BINDING_MODE, WAIT_FOR_FIRST_CONSUMER } from '../../../../controllers/persistent-volumes/matching.ts'
+import { WAIT_FOR_FIRST_CONSUMER } from '../../../../controllers/persistent-volumes/matching.ts'
 import {
   type ClaimStep,
   PROTECTION,
@@ -8,13 +8,14 @@ import {
   planVolume,
   VOLUME_PROTECTION,
 } from '../../../../controllers/persistent-volumes/plan.ts'
-import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../../../crds/kubernetes/index.ts'
 import {
+  BINDING_MODE,
   DIRECTORY_MACHINE,
   DIRECTORY_PROVISIONER,
   DIRECTORY_STATE,
-  PROVISIONER_ANNOTATION,
-} from '../../../../crds/machine/volume-directories.ts'
+} from '../../../../crds/keys/volumes.ts'
+import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../../../crds/kubernetes/index.ts'
+import { PROVISIONER_ANNOTATION } from '../../../../crds/machine/volume-directories.ts'
 import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('binding claims to volumes')

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { planRebinding } from '../../../../controllers/persistent-volumes/superseded.ts'
+import { REPLACED_BY } from '../../../../crds/keys/volumes.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../../../crds/kubernetes/index.ts'
-import { REPLACED_BY } from '../../../../crds/machine/volume-directories.ts'
 
 const test = suite('rebinding of superseded volumes')
 const CLAIM = { namespace: 'shop', name: 'data', uid: 'claim' }

@@ -1,17 +1,14 @@
 /** Placing pods whose claims are unbound or exclusive. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { BINDING_MODE, WAIT_FOR_FIRST_CONSUMER } from '../../../../controllers/persistent-volumes/matching.ts'
+import { WAIT_FOR_FIRST_CONSUMER } from '../../../../controllers/persistent-volumes/matching.ts'
 import { plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits, mergeUnitsAndPods } from '../../../../controllers/scheduler/pods.ts'
 import type { Storage } from '../../../../controllers/scheduler/volume-claims.ts'
+import { BINDING_MODE, DIRECTORY_PROVISIONER, SAME_MACHINE_AS } from '../../../../crds/keys/volumes.ts'
+import { CRON_JOB_NAME } from '../../../../crds/keys/workloads.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
-import {
-  DIRECTORY_PROVISIONER,
-  PROVISIONER_ANNOTATION,
-  SAME_MACHINE_AS,
-} from '../../../../crds/machine/volume-directories.ts'
-import { CRON_JOB_NAME } from '../../../../lib/domain/workloads/owner-chain.ts'
+import { PROVISIONER_ANNOTATION } from '../../../../crds/machine/volume-directories.ts'
 import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('scheduler: claims')

@@ -2,11 +2,10 @@
 
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { PROBE_CHANGED_ANNOTATION } from '../../../../controllers/unit-set/min-ready.ts'
 import { type Observed, plan } from '../../../../controllers/unit-set/plan.ts'
+import { INSTANCE_OF, PROBE_CHANGED_ANNOTATION } from '../../../../crds/keys/workloads.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { INSTANCE_OF } from '../../../../crds/unit/unit-set.ts'
 import { type Restart, withRestartStamp } from '../../../../lib/domain/workloads/unit-restart-request.ts'
 import { unit } from '../../../support/objects/objects.ts'
 

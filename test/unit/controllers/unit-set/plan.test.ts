@@ -2,12 +2,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, type Observed, plan } from '../../../../controllers/unit-set/plan.ts'
-import { MOVED_FROM } from '../../../../crds/machine/drain.ts'
+import { MOVED_FROM } from '../../../../crds/keys/machines.ts'
+import { INSTANCE_OF, PREVIOUSLY_EXITED_ANNOTATION } from '../../../../crds/keys/workloads.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { checkUnitName, instanceName } from '../../../../crds/unit/unit-name.ts'
-import { INSTANCE_OF, isParent } from '../../../../crds/unit/unit-set.ts'
+import { isParent } from '../../../../crds/unit/unit-set.ts'
 import { maxUnavailableOf } from '../../../../lib/domain/workloads/max-unavailable.ts'
-import { PREVIOUSLY_EXITED_ANNOTATION } from '../../../../lib/domain/workloads/unit-state.ts'
 import { unit } from '../../../support/objects/objects.ts'
 
 const test = suite('unit set plan')

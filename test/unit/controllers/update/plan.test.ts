@@ -2,11 +2,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { describeUpdate } from '../../../../api-server/notifications/message.ts'
-import { POSTPONED_ANNOTATION } from '../../../../controllers/update/reboot-lock.ts'
+import { POSTPONED_ANNOTATION, REBOOT_BLOCKED, REBOOT_REQUEST } from '../../../../crds/keys/machines.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { failuresApproval, rollbackApproval, stageApproval } from '../../../../lib/domain/update/approvals.ts'
-import { REBOOT_BLOCKED, REBOOT_REQUEST } from '../../../../lib/domain/update/reboot-locks.ts'
 import { Fleet, machineOf, policyOf, START } from './fleet.ts'
 
 const test = suite('update plan')

@@ -1,14 +1,10 @@
 /** What keeps a rollout from rebooting the wrong machine, or the next one too early. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { AWAITED_PODS, REBOOT_REQUEST, REBOOT_STRATEGY_LABEL } from '../../../../crds/keys/machines.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import {
-  AWAITED_PODS,
-  holderOf,
-  REBOOT_REQUEST,
-  REBOOT_STRATEGY_LABEL,
-} from '../../../../lib/domain/update/reboot-locks.ts'
+import { holderOf } from '../../../../lib/domain/update/reboot-locks.ts'
 import { sourceOf } from '../../../../lib/domain/update/release.ts'
 import { Fleet, machineOf, policyOf, START } from './fleet.ts'
 

@@ -11,12 +11,7 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../../crds/index.ts'
-import {
-  DATA_REPLACED_AT,
-  DIRECTORY_STATE,
-  RESTORED_FROM,
-  SUPERSEDED_BY,
-} from '../../../../crds/machine/volume-directories.ts'
+import { DATA_REPLACED_AT, DIRECTORY_STATE, RESTORED_FROM, SUPERSEDED_BY } from '../../../../crds/keys/volumes.ts'
 import { Simulation } from './simulation.ts'
 
 const test = suite('admission of volume transfers')

@@ -1,8 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { FINALIZER } from '../../../../controllers/volume-transfer/steps.ts'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, VolumeTransfer } from '../../../../crds/index.ts'
-import { DATA_REPLACED_AT } from '../../../../crds/machine/volume-directories.ts'
+import { DATA_REPLACED_AT, TRANSFER_FINALIZER } from '../../../../crds/keys/volumes.ts'
 import { isFinished } from '../../../../crds/machine/volume-transfer.ts'
 import { isOpenFailure } from '../../../../lib/domain/data-copies/failed-transfers.ts'
 import { INPUT_STRIDE } from '../../../support/inputs/input-counts.ts'
@@ -94,7 +93,7 @@ for (const [message, status] of Object.entries(FAILURES))
     const progress = { version: 2, completed: 'Copying' }
     const moving = { machineName: 'm2', sourceMachine: 'm1', sourceVolume: 'old-data', progress }
     fleet.setReady('m3', false)
-    fleet.put(VolumeTransfer, 't', { metadata: { finalizers: [FINALIZER] }, status: { ...moving, ...status } })
+    fleet.put(VolumeTransfer, 't', { metadata: { finalizers: [TRANSFER_FINALIZER] }, status: { ...moving, ...status } })
     assert.match((await fleet.transfer('t', MOVE)).message ?? '', message)
     assert.equal([fleet.status('t').phase, fleet.mountable('data')], ['Failed', 'old-data'])
   })

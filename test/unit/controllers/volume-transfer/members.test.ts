@@ -9,14 +9,8 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../../crds/index.ts'
-import {
-  isFinished,
-  KEEP_UNTIL,
-  PREVIOUS_RECLAIM_POLICY,
-  SOLE_REQUEST,
-  type TransferStatus,
-} from '../../../../crds/machine/volume-transfer.ts'
-import { RELEASE_TIME } from '../../../../lib/domain/data-copies/deleted-claims.ts'
+import { KEEP_UNTIL, PREVIOUS_RECLAIM_POLICY, RELEASE_TIME, SOLE_REQUEST } from '../../../../crds/keys/volumes.ts'
+import { isFinished, type TransferStatus } from '../../../../crds/machine/volume-transfer.ts'
 import { INPUT_STRIDE } from '../../../support/inputs/input-counts.ts'
 import { Simulation } from './simulation.ts'
 

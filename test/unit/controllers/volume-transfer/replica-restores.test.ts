@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { describeSharedMachines } from '../../../../bin/cli/volumes/shared-machines.ts'
 import { Machine, Pod, StatefulSet, VolumeTransfer } from '../../../../crds/index.ts'
-import { CLAIMS_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
+import { CLAIMS_ANNOTATION } from '../../../../crds/keys/backups.ts'
 import { ofReplicas } from '../../../support/backups/backup-records.ts'
 import { buildPodSpec, Simulation } from './simulation.ts'
 

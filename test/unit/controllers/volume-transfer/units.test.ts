@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan as schedule } from '../../../../controllers/scheduler/plan.ts'
 import { Machine, Unit, VolumeTransfer } from '../../../../crds/index.ts'
+import { INSTANCE_OF } from '../../../../crds/keys/workloads.ts'
 import { AGENT_FEATURES } from '../../../../crds/machine/agent-features.ts'
 import { heldBy } from '../../../../crds/machine/volume-directories.ts'
-import { INSTANCE_OF } from '../../../../crds/unit/unit-set.ts'
 import { type Action, DAY_MS, Simulation } from './simulation.ts'
 
 const test = suite('transfers of Units')

@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { REBOOT_REQUEST } from '../../../../crds/keys/machines.ts'
 import {
   acquireRebootLock,
   explainLocksSuspended,
   freeRebootLocks,
   maxRebootLocks,
-  REBOOT_REQUEST,
   rebootLocksOf,
   releaseRebootLock,
   wantsReboot,

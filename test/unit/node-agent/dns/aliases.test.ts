@@ -1,7 +1,7 @@
 /** The DNS records of Service aliases. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { SERVICE_ALIASES } from '../../../../crds/kubernetes/docker-annotations.ts'
+import { SERVICE_ALIASES } from '../../../../crds/keys/network.ts'
 import type { EndpointSlice, Service } from '../../../../crds/kubernetes/index.ts'
 import { buildZone, type LookupResult, lookUp, lookUpInNamespace, RCODE } from '../../../../node-agent/dns/lookup.ts'
 import { buildDnsRecords, qualifiedName } from '../../../../node-agent/dns/records.ts'

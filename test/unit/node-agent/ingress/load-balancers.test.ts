@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { buildConditions, plan } from '../../../../controllers/load-balancer/plan.ts'
+import { PORT_CLAIMS } from '../../../../crds/keys/network.ts'
 import type { Service } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { INGRESS_READY } from '../../../../lib/domain/ingress/class.ts'
 import type { IngressPlan } from '../../../../lib/domain/ingress/plan.ts'
-import { PORT_CLAIMS } from '../../../../lib/domain/ports/claims.ts'
 import { requireNoLoadBalancer } from '../../../../node-agent/ingress/load-balancers.ts'
 
 const test = suite('a LoadBalancer on port 80 that is older than every Ingress')

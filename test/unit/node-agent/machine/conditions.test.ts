@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { INGRESS_EXCLUDE_LABEL } from '../../../../crds/keys/ingress.ts'
 import type { Condition } from '../../../../crds/kind/metadata.ts'
-import { EXCLUDE_LABEL } from '../../../../lib/domain/ingress/machines.ts'
 import { ownIngressConditions } from '../../../../node-agent/ingress/index.ts'
 import { type ConditionRegistry, createConditionRegistry } from '../../../../node-agent/machine/conditions.ts'
 import { localServerRunnables } from '../../../../node-agent/machine/local-server.ts'
@@ -50,7 +50,7 @@ test('a restarted agent removes the conditions of silent and disabled subsystems
 test('IngressReady stays until the proxy has been checked, and only then is a machine reported as excluded', () => {
   const registry = createConditionRegistry()
   const setState = ownIngressConditions(registry)
-  const [stored, labels] = [['IngressReady', 'IngressExcluded'], { [EXCLUDE_LABEL]: 'true' }]
+  const [stored, labels] = [['IngressReady', 'IngressExcluded'], { [INGRESS_EXCLUDE_LABEL]: 'true' }]
   assert.equal(typesAfterUpdate(registry, stored, labels), ['IngressReady'])
   setState(null)
   assert.equal(typesAfterUpdate(registry, stored, labels), ['IngressExcluded'])

@@ -1,7 +1,7 @@
 /** An image's HEALTHCHECK as a readiness probe. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { IMAGE_HEALTH_CHECK } from '../../../../crds/kubernetes/docker-annotations.ts'
+import { IMAGE_HEALTH_CHECK } from '../../../../crds/keys/workloads.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { PodContainer } from '../../../../node-agent/pods/plan.ts'
 import {

@@ -1,8 +1,9 @@
 /** The pod planner as a table: observed containers → next steps. It is long because all cases share its builders. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { LABEL } from '../../../../crds/keys/containers.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
-import { type EngineContainer, LABEL } from '../../../../node-agent/pods/engine.ts'
+import type { EngineContainer } from '../../../../node-agent/pods/engine.ts'
 import { emptyObservedPod, observedPods } from '../../../../node-agent/pods/observed-pod.ts'
 import { type Health, type PodView, planPod, type Step } from '../../../../node-agent/pods/plan.ts'
 import {

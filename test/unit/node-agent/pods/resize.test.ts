@@ -2,9 +2,10 @@
 
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { LABEL } from '../../../../crds/keys/containers.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { type EngineContainer, LABEL } from '../../../../node-agent/pods/engine.ts'
+import type { EngineContainer } from '../../../../node-agent/pods/engine.ts'
 import { emptyObservedPod } from '../../../../node-agent/pods/observed-pod.ts'
 import { allocatePods, type MachineRoom } from '../../../../node-agent/pods/resize/allocation.ts'
 import { wasStoppedForResize } from '../../../../node-agent/pods/resize/plan.ts'

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type EngineContainer, LABEL, NOT_STARTED } from '../../../../node-agent/pods/engine-container.ts'
+import { LABEL } from '../../../../crds/keys/containers.ts'
+import { type EngineContainer, NOT_STARTED } from '../../../../node-agent/pods/engine-container.ts'
 import { observedPods } from '../../../../node-agent/pods/observed-pod.ts'
 import type { PodView } from '../../../../node-agent/pods/plan.ts'
 import { statusDelayedUntil } from '../../../../node-agent/pods/status-delay.ts'

@@ -1,13 +1,8 @@
 import { pino } from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER, REPLACED_BY, RESTORED_FROM } from '../../../../crds/keys/volumes.ts'
 import type { PersistentVolume } from '../../../../crds/kubernetes/index.ts'
-import {
-  DIRECTORY_MACHINE,
-  DIRECTORY_PROVISIONER,
-  REPLACED_BY,
-  RESTORED_FROM,
-} from '../../../../crds/machine/volume-directories.ts'
 import { createVolumeRecords } from '../../../../node-agent/pods/volumes/records.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 

@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chooseBackup, findSet } from '../../../../../bin/cli/volumes/choose-backup.ts'
 import { planRecovery } from '../../../../../bin/cli/volumes/lost-volumes.ts'
-import { IMPORTED, sourceFor, sourceKey, type VolumeBackup } from '../../../../../crds/backup/volume-backup.ts'
+import { sourceFor, sourceKey, type VolumeBackup } from '../../../../../crds/backup/volume-backup.ts'
+import { ACCEPT_EMPTY, IMPORTED_SNAPSHOT } from '../../../../../crds/keys/backups.ts'
 import type { CopyStatus, DataCopy } from '../../../../../crds/machine/data-copy.ts'
-import { ACCEPT_EMPTY } from '../../../../../lib/domain/backups/empty-backups.ts'
 
 const test = suite('the choices of a restore')
 const DATA = sourceFor({ namespace: 'shop', name: 'data' })
@@ -142,7 +142,7 @@ const failedOver = (status: CopyStatus, earlier = [backup(DB, 2, ofCopy(1))]) =>
   backups: [...earlier, backupOfEmptyState],
 })
 const newFleet = (machineName: string, ...later: VolumeBackup[]) => ({
-  backups: [backup(DB, 2, ofCopy(1), { [IMPORTED]: 'true' }), ...later],
+  backups: [backup(DB, 2, ofCopy(1), { [IMPORTED_SNAPSHOT]: 'true' }), ...later],
   units: [unit(3)],
   copies: [copy(DB, 3, machineName)],
   machines: [machine(machineName, 3)],

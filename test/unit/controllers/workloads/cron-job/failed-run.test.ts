@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { LAST_FAILED_RUN, lastFailedRun } from '../../../../../controllers/workloads/cron-job/failed-run.ts'
+import { lastFailedRun } from '../../../../../controllers/workloads/cron-job/failed-run.ts'
+import { LAST_FAILED_RUN } from '../../../../../crds/keys/workloads.ts'
 import type { CronJob, Job } from '../../../../../crds/kubernetes/index.ts'
 
 const test = suite('CronJob failed run')

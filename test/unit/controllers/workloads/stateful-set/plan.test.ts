@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../../controllers/workloads/stateful-set/plan.ts'
 import { claimOwners, newClaims, newPod } from '../../../../../controllers/workloads/stateful-set/pod.ts'
+import { PRIMARY_ANNOTATION } from '../../../../../crds/keys/backups.ts'
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../../crds/kubernetes/index.ts'
-import { PRIMARY_ANNOTATION } from '../../../../../crds/kubernetes/replicated-claims.ts'
 import { REVISION_HASH } from '../../../../../crds/kubernetes/well-known-keys.ts'
 
 const test = suite('StatefulSet plan')

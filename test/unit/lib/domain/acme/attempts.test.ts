@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { ACME_ATTEMPTS } from '../../../../../crds/keys/ingress.ts'
 import {
-  ATTEMPTS,
   type Attempt,
   FIRST_BACKOFF_MS,
   nextAttempt,
@@ -40,7 +40,7 @@ test('changing the hosts resets the backoff, but only changing the CA ends a Ret
 
 test('an invalid annotation is ignored', () => {
   for (const text of ['', '{', '[]', '{"a":{"count":"many"}}'])
-    assert.is(readAttempts({ annotations: { [ATTEMPTS]: text } }).size, 0)
+    assert.is(readAttempts({ annotations: { [ACME_ATTEMPTS]: text } }).size, 0)
 })
 
 test('Retry-After is a number of seconds or a date, and is bounded', () => {

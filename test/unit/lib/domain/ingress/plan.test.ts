@@ -2,16 +2,11 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MachineSources } from '../../../../../api-server/auth/machine-sources.ts'
 import { defaultChange } from '../../../../../controllers/ingress/plan.ts'
-import { INACTIVE } from '../../../../../crds/kind/inactive.ts'
+import { AUTOMATIC_DEFAULT, HOST_CLAIMS, INGRESS_CONTROLLER } from '../../../../../crds/keys/ingress.ts'
+import { INACTIVE } from '../../../../../crds/keys/server.ts'
 import { readAnnotations } from '../../../../../lib/domain/ingress/annotations.ts'
-import { CLAIMS, writeClaims } from '../../../../../lib/domain/ingress/claims.ts'
-import {
-  AUTOMATIC_DEFAULT,
-  CONTROLLER_NAME,
-  type Ingress,
-  type IngressClass,
-  IS_DEFAULT,
-} from '../../../../../lib/domain/ingress/class.ts'
+import { writeClaims } from '../../../../../lib/domain/ingress/claims.ts'
+import { type Ingress, type IngressClass, IS_DEFAULT } from '../../../../../lib/domain/ingress/class.ts'
 import { planIngresses } from '../../../../../lib/domain/ingress/plan.ts'
 import { readUsers } from '../../../../../lib/domain/ingress/secrets.ts'
 import { pathTo, ruleOf } from '../../../../support/ingress/objects.ts'
@@ -23,7 +18,7 @@ const AUTOMATIC = { [IS_DEFAULT]: 'true', [AUTOMATIC_DEFAULT]: 'true' }
 
 const classOf = (name: string, controller: string, annotations = {}) =>
   ({ metadata: { name, annotations }, spec: { controller } }) as IngressClass
-const OWN = classOf('flotilla', CONTROLLER_NAME, AUTOMATIC)
+const OWN = classOf('flotilla', INGRESS_CONTROLLER, AUTOMATIC)
 
 /** `claimedAtMs` orders the claims. */
 function ingressOf(key: string, host: string, claimedAtMs: number, annotations = {}, more = {}): Ingress {
@@ -31,7 +26,7 @@ function ingressOf(key: string, host: string, claimedAtMs: number, annotations =
   const spec = { rules: [ruleOf(host, pathTo('web'))], tls: [{ hosts: [host], secretName: name }], ...more }
   const claims = writeClaims({ spec } as Ingress, undefined, new Date(claimedAtMs))
   return {
-    metadata: { namespace, name, annotations: { ...annotations, [CLAIMS]: claims } },
+    metadata: { namespace, name, annotations: { ...annotations, [HOST_CLAIMS]: claims } },
     spec,
   } as unknown as Ingress
 }
@@ -55,7 +50,7 @@ test('an Ingress without a class is served only while no other IngressClass exis
 
 test('the built-in IngressClass stops being the default when another appears, unless the user chose it', () => {
   const change = (annotations: object, hasOthers: boolean) =>
-    defaultChange(classOf('flotilla', CONTROLLER_NAME, annotations), hasOthers)
+    defaultChange(classOf('flotilla', INGRESS_CONTROLLER, annotations), hasOthers)
   assert.equal(change(AUTOMATIC, true), { [IS_DEFAULT]: null, [AUTOMATIC_DEFAULT]: null })
   assert.equal(change({}, false), AUTOMATIC)
   assert.is(change({ [IS_DEFAULT]: 'true' }, true), undefined)
@@ -126,7 +121,7 @@ for (const [key, value, expected] of [
   })
 
 test('another class of the built-in controller leaves the default as it is, and provides default annotations', () => {
-  const classes = [OWN, classOf('nginx', CONTROLLER_NAME, { 'ingress.flotilla.dev/https-redirect': 'true' })]
+  const classes = [OWN, classOf('nginx', INGRESS_CONTROLLER, { 'ingress.flotilla.dev/https-redirect': 'true' })]
   const named = { ingressClassName: 'nginx' }
   const { verdicts } = planIngresses(
     [

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MOVED_UNREADY } from '../../../../../crds/machine/drain.ts'
-import { HELD_BY } from '../../../../../crds/machine/volume-directories.ts'
+import { MOVED_UNREADY } from '../../../../../crds/keys/machines.ts'
+import { HELD_BY } from '../../../../../crds/keys/volumes.ts'
 import type { Unit } from '../../../../../crds/unit/unit.ts'
 import { isMoveFinished, isUnitAvailable } from '../../../../../lib/domain/workloads/unit-state.ts'
 

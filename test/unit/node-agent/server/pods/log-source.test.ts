@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { LABEL } from '../../../../../node-agent/pods/engine-container.ts'
+import { LABEL } from '../../../../../crds/keys/containers.ts'
 import { createContainerRoutes } from '../../../../../node-agent/server/pods/index.ts'
 import { tempDir } from '../../../../support/temp-dir.ts'
 
