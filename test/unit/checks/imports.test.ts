@@ -61,6 +61,8 @@ for (const [from, to] of allowed) {
 const refused: readonly [string, string][] = [
   ['crds/unit.ts', '../lib/queue.ts'],
   ['lib/queue.ts', '../controllers/scheduler/plan.ts'],
+  ['lib/client/client.ts', '../domain/workloads/startup.ts'],
+  ['bin/cli/objects/apply.ts', '../../compose/apply.ts'],
   ['controllers/scheduler/plan.ts', '../../node-agent/main.ts'],
   ['controllers/scheduler/plan.ts', '../../api-server/main.ts'],
   ['node-agent/units/plan.ts', '../../controllers/scheduler/plan.ts'],
@@ -111,7 +113,7 @@ test('type imports follow the same rules', () => {
 test('dynamic imports follow the same rules, and the problem names the rule', () => {
   const text = `await import(${JSON.stringify('../daemons/flags.ts')})`
   assert.equal(importRules([{ path: 'bin/cli/a.ts', text }]).problems, [
-    'bin/cli/a.ts: imports bin/daemons/flags.ts, but bin/cli may use only itself, crds, lib',
+    'bin/cli/a.ts: imports bin/daemons/flags.ts, but bin/cli may use only itself, crds, lib, lib/domain',
   ])
 })
 
