@@ -87,7 +87,7 @@ export class ProjectLock {
       const durationMs = (spec?.leaseDurationSeconds ?? LEASE_SECONDS) * 1_000
       if (performance.now() - unchangedSinceMs <= durationMs) return
       const options = { namespace, preconditions: { uid, resourceVersion }, signal }
-      await deleteObject(this.#api, LEASES, LOCK_NAME, options).catch(ignoreApiError(404, 409))
+      await deleteObject(this.#api, LEASES, LOCK_NAME, options).catch(ignoreApiError(404, 409)).catch(restartExpiry)
     }
     const describeHolder = ({ spec }: Lease): string =>
       `${printable(String(spec?.holderIdentity))}, which is changing the project ${namespace}`

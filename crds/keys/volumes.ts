@@ -155,7 +155,7 @@ export function declareVolumeKeys(): KeyDeclaration[] {
     ),
     annotation(
       DATA_REPLACED_AT,
-      { on: ['PersistentVolumeClaim'], writers: ['controller'], value: 'time', undo: 'forget' },
+      { on: ['PersistentVolumeClaim'], writers: ['controller'], value: 'time', undo: 'forget', isPublic: true },
       "The time of the claim's latest restore, import, revert or reset.",
     ),
     annotation(

@@ -203,7 +203,6 @@ export const DAEMON_SETS = builtIn<kinds.DaemonSet>('apps', 'DaemonSet', 'daemon
 export const JOBS = builtIn<kinds.Job>('batch', 'Job', 'jobs')
 export const LEASES = builtIn<kinds.Lease>('coordination.k8s.io', 'Lease', 'leases')
 export const CRON_JOBS = builtIn<kinds.CronJob>('batch', 'CronJob', 'cronjobs', 'cj')
-export const SERVICE_ACCOUNTS = builtIn<kinds.ServiceAccount>('', 'ServiceAccount', 'serviceaccounts', 'sa')
 export const ROLES = builtIn<kinds.Role>('rbac.authorization.k8s.io', 'Role', 'roles')
 export const ROLE_BINDINGS = builtIn<kinds.RoleBinding>('rbac.authorization.k8s.io', 'RoleBinding', 'rolebindings')
 export const CLUSTER_ROLES = clusterScoped(

@@ -29,20 +29,22 @@ export interface FollowOptions<State, Result> {
   readonly describe?: (state: State) => string | undefined
   /** Defaults to no limit. The state is checked at least once, and again at the deadline. */
   readonly timeoutMs?: number | undefined
+  /** The timeout starts over after a state for which this is true, and after an outage that follows it. */
+  readonly suspendsTimeout?: (state: State) => boolean
   /** By default, the wait fails with the last progress. */
   readonly onTimeout?: (state: State) => Awaitable<Result>
   /** By default, the wait fails. */
   readonly onDeleted?: () => Awaitable<Result>
   /** For an operation that continues without the command: printed on Ctrl-C, and if the server does not return. */
   readonly continuation?: OperationCommands | undefined
-  /** For a read that burdens something other than the API server, such as a DNS provider. */
+  /** For a costly read, such as one of the whole fleet or of a DNS provider. */
   readonly minIntervalMs?: number
 }
 
 type Follower = Pick<Session, 'signal'> & { readonly out: Pick<Session['out'], 'note'> }
 
 /** The interval grows with the wait, so that a short operation ends promptly and a long one costs little. */
-const INTERVAL = { shareOfElapsed: 0.03, minMs: 50, maxMs: 500 }
+const INTERVAL = { shareOfElapsed: 0.03, minMs: 50, maxMs: 500, afterSlowReadMs: 3_000 }
 /** A failover between servers takes less, and is not worth a message. */
 const OUTAGE_NOTICE_MS = 5_000
 /** Long enough for a single server to reboot, or to roll back a broken package. */
@@ -64,29 +66,28 @@ export async function follow<State, Result>(session: Follower, options: FollowOp
 }
 
 async function poll<State, Result>(session: Follower, options: FollowOptions<State, Result>): Promise<Result> {
-  const { subject, read, check, describe, timeoutMs = Number.POSITIVE_INFINITY, minIntervalMs = 0 } = options
+  const { subject, read, check, describe, minIntervalMs = 0 } = options
   const { signal } = session
   const startMs = performance.now()
   const outage = trackOutage(session)
-  let deadlineMs = startMs + timeoutMs
-  let { initial } = options
+  const timeout = startTimeout(options.timeoutMs)
   const showProgress = noteChanges(session)
-  const restartTimeout = (): void => {
-    deadlineMs = performance.now() + timeoutMs
-  }
+  let { initial } = options
   for (;;) {
     const readStartMs = performance.now()
+    let readMs: number
     let state: State | undefined
     try {
       state = initial ?? (await read())
       initial = undefined
-      const wait = { elapsedMs: performance.now() - startMs, restartTimeout }
+      readMs = performance.now() - readStartMs
+      const wait = { elapsedMs: performance.now() - startMs, restartTimeout: timeout.restart }
       const result = state === undefined ? undefined : await check(state, wait)
       if (result !== undefined) return result
     } catch (error) {
-      if (signal.aborted || !isTransientError(error) || performance.now() >= deadlineMs) throw error
+      if (signal.aborted || !isTransientError(error) || timeout.remainingMs() === 0) throw error
       outage.record(error)
-      await pause(signal, Math.max(INTERVAL.maxMs, minIntervalMs), deadlineMs)
+      await pause(signal, Math.max(INTERVAL.maxMs, minIntervalMs), timeout)
       continue
     }
     outage.end()
@@ -94,9 +95,32 @@ async function poll<State, Result>(session: Follower, options: FollowOptions<Sta
 
     const progress = describe?.(state)
     showProgress(progress)
-    const nowMs = performance.now()
-    if (nowMs >= deadlineMs) return await (options.onTimeout ?? failWith(describeTimeout(subject, progress)))(state)
-    await pause(signal, Math.max(chooseInterval(nowMs - startMs, nowMs - readStartMs), minIntervalMs), deadlineMs)
+    timeout.setSuspended(options.suspendsTimeout?.(state) === true)
+    if (timeout.remainingMs() === 0)
+      return await (options.onTimeout ?? failWith(describeTimeout(subject, progress)))(state)
+    await pause(signal, Math.max(chooseInterval(performance.now() - startMs, readMs), minIntervalMs), timeout)
+  }
+}
+
+interface Timeout {
+  remainingMs(): number
+  restart(): void
+  /** A suspended timeout does not expire, and starts over when it is resumed. */
+  setSuspended(isSuspended: boolean): void
+}
+
+function startTimeout(timeoutMs = Number.POSITIVE_INFINITY): Timeout {
+  let deadlineMs = performance.now() + timeoutMs
+  const restart = (): void => {
+    deadlineMs = performance.now() + timeoutMs
+  }
+  return {
+    remainingMs: () => Math.max(0, Math.ceil(deadlineMs - performance.now())),
+    restart,
+    setSuspended: (isSuspended) => {
+      if (isSuspended) deadlineMs = Number.POSITIVE_INFINITY
+      else if (deadlineMs === Number.POSITIVE_INFINITY) restart()
+    },
   }
 }
 
@@ -109,14 +133,14 @@ export function noteChanges({ out }: Pick<Follower, 'out'>): (line: string | und
   }
 }
 
-/** A slow read lengthens the interval, which spares a busy server. */
+/** The pause is at least as long as the read, up to a limit, which spares a busy server. */
 function chooseInterval(elapsedMs: number, readMs: number): number {
-  return Math.min(Math.max(elapsedMs * INTERVAL.shareOfElapsed, readMs, INTERVAL.minMs), INTERVAL.maxMs)
+  const usualMs = Math.min(Math.max(elapsedMs * INTERVAL.shareOfElapsed, INTERVAL.minMs), INTERVAL.maxMs)
+  return Math.max(usualMs, Math.min(readMs, INTERVAL.afterSlowReadMs))
 }
 
-async function pause(signal: AbortSignal, intervalMs: number, deadlineMs: number): Promise<void> {
-  const remainingMs = Math.max(0, Math.ceil(deadlineMs - performance.now()))
-  await sleep(systemClock, Math.min(intervalMs, remainingMs), signal)
+async function pause(signal: AbortSignal, intervalMs: number, timeout: Timeout): Promise<void> {
+  await sleep(systemClock, Math.min(intervalMs, timeout.remainingMs()), signal)
   signal.throwIfAborted()
 }
 

@@ -180,10 +180,13 @@ export async function deleteObject(
   name: string,
   { preconditions, gracePeriodSeconds, propagationPolicy, isDryRun, ...options }: DeleteOptions = {},
 ): Promise<ApiObject> {
-  // All options are in the body, because kube-apiserver ignores the query of a request that has one.
+  // kube-apiserver ignores the query of a request that has a body, but the audit log reads a dry run from the query.
   const dryRun = isDryRun ? ['All'] : undefined
   const body = { apiVersion: 'v1', kind: 'DeleteOptions', preconditions, gracePeriodSeconds, propagationPolicy, dryRun }
-  return await send(api, 'DELETE', objectPath(type, name, options.namespace), { ...options, body })
+  return await send(api, 'DELETE', objectPath(type, name, options.namespace), {
+    ...withDryRun({ ...options, isDryRun }),
+    body,
+  })
 }
 
 function withDryRun(options: WriteOptions): CallOptions {

@@ -8,8 +8,7 @@ import { tablePrinter } from '../terminal/table.ts'
 
 const READ_KEYS: Route<SecretsReport> = { method: 'GET', path: SECRET_KEYS_PATH }
 const ROTATE_KEYS: Route<SecretsReport> = { method: 'POST', path: SECRET_KEYS_PATH }
-/** The pause between two reports, as a multiple of the time that one takes, so that they do not slow the rotation. */
-const PAUSE_FACTOR = 4
+const REPORT_INTERVAL_MS = 250
 /** The server scans all Secrets to answer. */
 const TIMEOUT_MS = 60_000
 const COLUMNS = ['key', 'created', 'secrets'].map((name) => ({ name }))
@@ -45,9 +44,7 @@ export async function secretsStatus(session: Session, { output }: { readonly out
 /** Resolves when the old keys are dropped. The rotation continues after Ctrl-C. */
 export async function rotateSecrets(session: Session): Promise<void> {
   const { out } = session
-  const requestedMs = performance.now()
   const started = await requestKeyReport(session, ROTATE_KEYS)
-  const reportMs = performance.now() - requestedMs
   await out.line(`new key ${started.keys[0]?.name}: re-encrypting all Secrets`)
   await follow(session, {
     subject: 'the rotation',
@@ -57,7 +54,7 @@ export async function rotateSecrets(session: Session): Promise<void> {
       if (out.isTerminal) await out.write(`\r${report.keys[0]?.secrets} of ${countSecrets(report)} `)
       return report.isRotating ? undefined : report
     },
-    minIntervalMs: PAUSE_FACTOR * reportMs,
+    minIntervalMs: REPORT_INTERVAL_MS,
     continuation: { follow: 'flotilla secrets status' },
   })
   await out.line(`${out.isTerminal ? '\r' : ''}all Secrets are encrypted with the new key; the old key is deleted`)

@@ -1,16 +1,18 @@
 /** Loads images for the whole fleet: sends them to the machines, and records their names. */
-import { DEFAULT_COPIES, type LoadedImageSpec } from '../../../crds/image/loaded-image.ts'
+import { DEFAULT_COPIES, type LoadedImage, type LoadedImageSpec } from '../../../crds/image/loaded-image.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { MACHINES } from '../../../lib/client/resources.ts'
+import { LOADED_IMAGES, MACHINES } from '../../../lib/client/resources.ts'
 import type { ArchivedImage } from '../../../lib/domain/images/archive.ts'
 import { canRun, holdsImage, lacksDocker } from '../../../lib/domain/images/holders.ts'
+import { recordName } from '../../../lib/domain/images/record-name.ts'
+import { type SourceDigests, toDigestAnnotations, toDigestLabels } from '../../../lib/domain/images/source-digests.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import type { LoadResult, MachineProblem } from '../../../lib/domain/server-api/namespace-images.ts'
 import { describeFailure } from '../client/api.ts'
+import { createObject, patchObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { awaitMachines, listMachines, listRecords, requireFleetImages } from './fleet.ts'
-import { findRecord, writeRecord } from './record.ts'
 import { requireBuilds } from './source.ts'
 import { showProgress, type Transfer } from './transfer.ts'
 import { distributeImages, type Uploaded } from './upload.ts'
@@ -123,4 +125,30 @@ async function awaitConfirmation(
 
 function describeUnconfirmed(machine: string): string {
   return `it received the archive, but has not confirmed the image's ID; run "flotilla why machine/${machine}"`
+}
+
+interface RecordOptions {
+  readonly sources?: readonly SourceDigests[]
+  readonly isDryRun?: boolean
+}
+
+/** Names and IDs come from the archive, never from a machine. */
+async function writeRecord(
+  { api, signal }: Session,
+  spec: LoadedImageSpec,
+  { sources = [], isDryRun }: RecordOptions,
+): Promise<void> {
+  const name = recordName(spec)
+  const labels = toDigestLabels(spec.reference, sources)
+  const metadata = { name, labels, annotations: toDigestAnnotations(spec.id, sources) }
+  try {
+    await createObject(api, LOADED_IMAGES, { metadata, spec }, { isDryRun, signal })
+  } catch (error) {
+    if (!isApiError(error, 409)) throw error
+    await patchObject(api, LOADED_IMAGES, name, { body: { metadata, spec }, isDryRun, signal })
+  }
+}
+
+function findRecord(records: readonly LoadedImage[], spec: LoadedImageSpec): LoadedImage | undefined {
+  return records.find(({ metadata }) => metadata.name === recordName(spec))
 }

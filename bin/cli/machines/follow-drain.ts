@@ -47,11 +47,8 @@ export async function followDrain(session: Session, drain: Drain): Promise<Drain
   const printLine = printChanges(drain.print)
   const printDetail = printChanges(drain.print)
   let lastCopyMs = 0
-  const check = async (state: DrainState, { elapsedMs, restartTimeout }: Wait): Promise<DrainState | undefined> => {
-    if (state.outcome === 'copying') {
-      lastCopyMs = elapsedMs
-      restartTimeout()
-    }
+  const check = async (state: DrainState, { elapsedMs }: Wait): Promise<DrainState | undefined> => {
+    if (isCopying(state)) lastCopyMs = elapsedMs
     const remainingMs = drain.timeoutMs - (elapsedMs - lastCopyMs)
     if (state.outcome === 'done') await drain.awaitReplacements(remainingMs, printDetail)
     await printLine(state === PENDING && elapsedMs > NO_CONTROLLER_AFTER_MS ? NO_CONTROLLER : state.line)
@@ -64,12 +61,17 @@ export async function followDrain(session: Session, drain: Drain): Promise<Drain
       read: createReader(session, drain),
       check,
       timeoutMs: drain.timeoutMs,
+      suspendsTimeout: isCopying,
       onTimeout: (state) => state,
     })
   } catch (error) {
     if (session.signal.aborted || !isTransientError(error)) throw error
     return { outcome: 'unreachable', message: errorMessage(error) }
   }
+}
+
+function isCopying({ outcome }: DrainState): boolean {
+  return outcome === 'copying'
 }
 
 function printChanges(print: Print): (line: string | undefined) => Promise<void> {

@@ -34,6 +34,8 @@ export interface SetOptions {
   readonly timeout: string
 }
 
+/** Each check lists all Subnets and Machines. */
+const CHECK_INTERVAL_MS = 1_000
 /** After a change of WireGuard's port, a machine takes this long to notice that its sessions have failed. */
 const PORT_CHANGE_SETTLE_MS = 12_000
 const MAX_NAMED = 3
@@ -126,7 +128,9 @@ async function followSwitch(
     },
     describe: ({ progress }) => (progress === lastWarning ? undefined : progress),
     // A switch that finishes just in time must still be able to settle.
-    timeoutMs: timeoutMs + settleMs,
+    suspendsTimeout: ({ progress }) => progress === undefined,
+    timeoutMs,
+    minIntervalMs: CHECK_INTERVAL_MS,
     onTimeout: ({ network }) => {
       throw new Error(describeTimeout(network))
     },

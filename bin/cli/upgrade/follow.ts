@@ -7,7 +7,7 @@ import {
   type Upgrade,
   type UpgradeStatus,
 } from '../../../crds/upgrade/upgrade.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { UPGRADES } from '../../../lib/client/resources.ts'
 import { REBOOT_WAIT_MS } from '../../../lib/domain/update/rebooting.ts'
 import { UPGRADE_OPERATION } from '../../../lib/domain/upgrade/progress.ts'
@@ -36,13 +36,22 @@ export async function followUpgrade(
 ): Promise<UpgradeStatus> {
   let previous = requested
   let changedAtMs = 0
+  let missingSinceMs: number | undefined
+  // A server that predates the kind responds for a while if it is upgraded later, and for good after a rollback.
+  const tolerateOlderServer = (error: unknown): Upgrade => {
+    if (!isApiError(error, 404)) throw error
+    missingSinceMs ??= performance.now()
+    if (performance.now() - missingSinceMs > scaledTimeout(CONTROLLER_WAIT_MS)) throw error
+    return previous
+  }
   try {
     return await follow(session, {
       subject: 'the upgrade',
       initial: requested,
-      read: () => readLatest(session, previous),
+      read: () => readLatest(session, previous).catch(tolerateOlderServer),
       check: async (upgrade, { elapsedMs }) => {
         if (upgrade.metadata.resourceVersion !== previous.metadata.resourceVersion) changedAtMs = elapsedMs
+        if (upgrade !== previous) missingSinceMs = undefined
         previous = upgrade
         await printProgress(session, upgrade, targets)
         const status = currentStatus(upgrade)
@@ -99,12 +108,9 @@ async function printProgress(
   if (status.phase === 'RollingOut' && status.waitingFor) await reporter.line(`waiting for ${status.waitingFor}`)
 }
 
-/** Resolves with `previous` while a server that predates the kind responds, as after a rollback. */
 async function readLatest({ api, signal }: UpgradeSession, previous: Upgrade): Promise<Upgrade> {
-  // A list distinguishes such a server from a deleted object.
-  const list = await listObjects(api, UPGRADES, { signal }).catch(ignoreApiError(404))
-  if (list === undefined) return previous
-  const [latest] = list.items
+  // A list distinguishes a deleted object from a server that predates the kind.
+  const [latest] = (await listObjects(api, UPGRADES, { signal })).items
   if (latest === undefined) throw new Error(`upgrade/${previous.metadata.name} was deleted`)
   if (!hasSamePackages(latest, previous.spec.packages))
     throw new Error(`another package of ${latest.spec.version} has replaced this one; to follow it: flotilla upgrade`)

@@ -53,6 +53,7 @@ export function Explanation({ object: { apiVersion, kind, metadata }, hidesWhenH
         </p>
       )}
       {cause && <Evidence cause={cause} />}
+      {isStabilizing(value) && <p class="muted">It has just started, and must keep running before it counts as up.</p>}
       <ul>
         {because.map((fact) => (
           <li key={fact} class={fact.startsWith(' ') ? 'is-part' : ''}>
@@ -64,6 +65,11 @@ export function Explanation({ object: { apiVersion, kind, metadata }, hidesWhenH
       {children && <div class="bar">{children}</div>}
     </section>
   )
+}
+
+/** Without the age of every run, a single assessment cannot tell how long the object has been up. */
+function isStabilizing({ startup }: Assessment): boolean {
+  return startup?.state === 'stabilizing' && startup.runs.every(({ ageMs }) => ageMs !== undefined)
 }
 
 export function Evidence({ cause }: { readonly cause: Cause }) {

@@ -23,7 +23,7 @@ export function useFleetReport(limit: number): Loaded<FleetReport> {
 
 async function assess(object: ObjectRef, detailed: boolean): Promise<Assessment | undefined> {
   // The console does not probe endpoints. Without `attempts`, the diagnosis would blame that on missing permissions.
-  const body = { objects: [object], detailed, attempts: [] }
+  const body = { objects: [object], detailed, attempts: [], startup: !detailed }
   return (await call<ObjectReport>('POST', DIAGNOSIS_PATH, { body })).value.assessments[0]
 }
 

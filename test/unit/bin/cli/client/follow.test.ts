@@ -45,6 +45,12 @@ test('an outage that outlasts the deadline is the error, and the operation conti
   assert.match(notes.join(), 'stopped waiting: the backup continues')
 })
 
+test('a suspended timeout also outlasts an outage', async () => {
+  const options = { timeoutMs: 0, suspendsTimeout: (state: string) => state === 'copying' }
+  assert.is((await followStates(['copying', OUTAGE, 'done'], options)).result, 'result')
+  assert.match((await followStates(['copying', 'draining', 'done'], options)).result.message, 'timed out')
+})
+
 test('a deletion fails the wait, unless it is the goal', async () => {
   assert.is((await followStates(['started', undefined])).result.message, 'the backup was deleted')
   assert.is((await followStates(['started', undefined], { onDeleted: () => 'gone' })).result, 'gone')
