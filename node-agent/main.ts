@@ -89,7 +89,8 @@ async function runSubsystems(options: SubsystemOptions): Promise<void> {
   const copies = createDataCopies(machineOptions)
   const pressure = await openPressureMonitor({ ...options, listCopies: copies.informer.list })
   await guardName(options)
-  await removeLeftovers(dataDir, Date.now()).catch((err: unknown) => log.debug({ err }, 'temporary files not removed'))
+  // In the background, because a hung disk must not keep the agent from reporting it.
+  void removeLeftovers(dataDir, Date.now()).catch((err: unknown) => log.debug({ err }, 'temporary files not removed'))
   const stopping = new AbortController()
   const manager = initialSubsystemState()
   const events = createRecorder({ client, component: 'flotilla-agent', podSource: 'kubelet', host: name, log })

@@ -3,7 +3,7 @@
  * type tolerates less. A damaged record is logged once, and is left in place.
  */
 import { readFileSync } from 'node:fs'
-import { mkdir, rename, rm, writeFile } from 'node:fs/promises'
+import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import type { Logger } from 'pino'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
@@ -198,17 +198,10 @@ export function ignoreFullDisk(error: Error): undefined {
   return ignoreErrno('ENOSPC', 'EDQUOT')(error.cause instanceof Error ? error.cause : error)
 }
 
-/** Removes the temporary files of interrupted writes. Call it before the agent writes its first record. */
+/** Removes the old temporary files of interrupted writes. A staged ".new" file is reused by the next write. */
 export async function removeLeftovers(dataDir: string, nowMs: number): Promise<void> {
-  for (const type of Object.values<RecordType>(RECORD_TYPES)) {
-    const directory = join(dataDir, dirname(type.path))
-    const suffix = suffixOf(type)
-    await sweepTemporaries(directory, nowMs).catch(ignoreErrno('ENOENT'))
-    // Without a suffix, a name that ends in ".new" may be that of a record.
-    if (suffix === '') continue
-    for (const name of await listIfExists(directory))
-      if (name.endsWith(`${suffix}.new`)) await rm(join(directory, name), { force: true })
-  }
+  for (const type of Object.values<RecordType>(RECORD_TYPES))
+    await sweepTemporaries(join(dataDir, dirname(type.path)), nowMs).catch(ignoreErrno('ENOENT'))
 }
 
 /** The part of the file name that all records of the type share. */

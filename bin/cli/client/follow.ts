@@ -4,6 +4,7 @@ import type { ObjectOfType, ResourceType } from '../../../lib/client/resources.t
 import { formatOperation, type OperationCommands } from '../../../lib/domain/diagnosis/report.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { printable } from '../terminal/output.ts'
+import { describeFailure } from './api.ts'
 import { readObjectIfExists } from './objects.ts'
 import type { Session } from './session.ts'
 import { isTransientError } from './watch.ts'
@@ -45,14 +46,14 @@ type Follower = Pick<Session, 'signal'> & { readonly out: Pick<Session['out'], '
 
 /** The interval grows with the wait, so that a short operation ends promptly and a long one costs little. */
 const INTERVAL = { shareOfElapsed: 0.03, minMs: 50, maxMs: 500, afterSlowReadMs: 3_000 }
-/** A failover between servers takes less, and is not worth a message. */
-const OUTAGE_NOTICE_MS = 5_000
+/** A single failed request is not worth a message. */
+const OUTAGE_NOTICE_MS = 1_000
 /** Long enough for a single server to reboot, or to roll back a broken package. */
 const MAX_OUTAGE_MS = 600_000
 
 /**
- * Reads and checks the state until there is a result. An outage of the server is waited out until the deadline, for at
- * most ten minutes, and then rejects with its error. Ctrl-C rejects with the signal's reason.
+ * Reads and checks the state until there is a result. An outage of the server is waited out until the deadline or, for a
+ * wait without `timeoutMs`, for ten minutes, and then rejects with its error. Ctrl-C rejects with the signal's reason.
  */
 export async function follow<State, Result>(session: Follower, options: FollowOptions<State, Result>): Promise<Result> {
   try {
@@ -69,7 +70,7 @@ async function poll<State, Result>(session: Follower, options: FollowOptions<Sta
   const { subject, read, check, describe, minIntervalMs = 0 } = options
   const { signal } = session
   const startMs = performance.now()
-  const outage = trackOutage(session)
+  const outage = trackOutage(session, options.timeoutMs === undefined ? MAX_OUTAGE_MS : Number.POSITIVE_INFINITY)
   const timeout = startTimeout(options.timeoutMs)
   const showProgress = noteChanges(session)
   let { initial } = options
@@ -150,17 +151,17 @@ interface Outage {
   end(): void
 }
 
-function trackOutage({ out }: Follower): Outage {
+function trackOutage({ out }: Follower, limitMs: number): Outage {
   let sinceMs: number | undefined
   let isAnnounced = false
   return {
     record: (error) => {
       sinceMs ??= performance.now()
       const durationMs = performance.now() - sinceMs
-      if (durationMs >= MAX_OUTAGE_MS) throw error
+      if (durationMs >= limitMs) throw error
       if (isAnnounced || durationMs < OUTAGE_NOTICE_MS) return
       isAnnounced = true
-      out.note('the API server is unavailable; waiting for it')
+      out.note(`${describeFailure(error)} (retrying)`)
     },
     end: () => {
       sinceMs = undefined

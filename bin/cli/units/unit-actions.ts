@@ -1,6 +1,6 @@
 /** Actions that a unit's agent performs on request: `flotilla reload`, `kill`, and `restart` of a single unit. */
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { READY } from '../../../crds/unit/unit-conditions.ts'
+import { ACTIVE, READY } from '../../../crds/unit/unit-conditions.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { objectPath, UNITS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
@@ -80,12 +80,18 @@ async function actOnUnit(
     const response = await runUnitAction(session.api, unit.metadata.name, { do: verb }, session.signal)
     const answer = { ...response, ...checkRestartResult(response) }
     const hasProcess = unit.spec.desiredState === 'launched' && Boolean(answer.after?.mainPID)
-    if (limits === undefined || answer.refused !== undefined || !(hasProcess || unit.spec.readinessProbe)) return answer
+    const isObservable = unit.spec.readinessProbe !== undefined || (hasProcess && !runsPreviousVersion(unit))
+    if (limits === undefined || answer.refused !== undefined || !isObservable) return answer
     const refused = await waitUntilUp(session, unit, answer, limits)
     return refused === undefined ? answer : { ...answer, refused }
   } catch (error) {
     return { refused: describeFailure(error) }
   }
+}
+
+/** Such a Unit's update is blocked or was refused, so its conditions do not describe the process. */
+function runsPreviousVersion({ status }: Readonly<Unit>): boolean {
+  return status?.systemd?.activeState === 'active' && findCondition(status.conditions, ACTIVE)?.status === 'False'
 }
 
 /** Returns the cause unless the new process becomes available and stays so. `previous` is the unit before the restart. */

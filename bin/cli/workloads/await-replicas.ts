@@ -11,6 +11,9 @@ interface Wait {
   readonly timeoutMs: number
 }
 
+/** A read may list all Units or pods of the fleet. */
+const CHECK_INTERVAL_MS = 500
+
 /** Resolves with the replicas when they have stayed done, or at the timeout. One that restarted last is unavailable. */
 export async function awaitReplicas(session: Session, wait: Wait): Promise<Replica[]> {
   const judge = trackStartup()
@@ -22,7 +25,12 @@ export async function awaitReplicas(session: Session, wait: Wait): Promise<Repli
     return { replicas, startup }
   }
   const untilMs = performance.now() + wait.timeoutMs
-  const { replicas, startup } = await followStartup(session, { subject: 'the replicas', read, untilMs })
+  const { replicas, startup } = await followStartup(session, {
+    subject: 'the replicas',
+    read,
+    untilMs,
+    minIntervalMs: CHECK_INTERVAL_MS,
+  })
   return replicas.map((replica) =>
     replica.isAvailable && startup.relapsed.includes(replica.name)
       ? { ...replica, isAvailable: false, problem: `has restarted on ${replica.machineName}` }

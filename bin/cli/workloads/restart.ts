@@ -74,7 +74,7 @@ export function restartObject(
 ): Promise<boolean> {
   return reference.type === UNITS
     ? restartUnit(session, reference.name, { timeoutMs, stableMs })
-    : restartPods(session, reference, { untilMs: deadlineAfter(timeoutMs), stableMs })
+    : restartPods(session, reference, timeoutMs, stableMs)
 }
 
 export function toRestartPermission({ type, namespace, name }: Reference): Permission {
@@ -109,8 +109,14 @@ function parseRestartable(word: string, namespace: string): Reference {
   throw new Error(`cannot restart ${word}: ${hint}`)
 }
 
-async function restartPods(session: Session, reference: Reference, limits: Limits): Promise<boolean> {
+async function restartPods(
+  session: Session,
+  reference: Reference,
+  timeoutMs: number,
+  stableMs: number,
+): Promise<boolean> {
   const { api, out, signal } = session
+  const limits = { untilMs: deadlineAfter(timeoutMs), stableMs }
   const { type, namespace, name } = reference
   const label = formatReference(reference)
   const object = await readObject(api, type, name, { namespace, signal })
@@ -120,9 +126,11 @@ async function restartPods(session: Session, reference: Reference, limits: Limit
   const pods = await readActivePods(session, reference)
   // A template change would not reach all pods of these.
   if (type === REPLICA_SETS || updateStrategy?.type === 'OnDelete' || updateStrategy?.rollingUpdate?.partition) {
-    const podLimits = { ...limits, stableMs: Math.max(limits.stableMs, minReadySeconds * 1_000) }
-    for (const pod of pods.toSorted((one, other) => Number(isPodAvailable(one)) - Number(isPodAvailable(other))))
+    const podStableMs = Math.max(stableMs, minReadySeconds * 1_000)
+    for (const pod of pods.toSorted((one, other) => Number(isPodAvailable(one)) - Number(isPodAvailable(other)))) {
+      const podLimits = { untilMs: deadlineAfter(timeoutMs), stableMs: podStableMs }
       if (!(await replacePod(session, pod, reference, podLimits))) return false
+    }
   } else if (!(await rollOut(session, reference, pods, limits))) return false
   await out.line(pods.length === 0 ? `${label} had no pods to restart` : `${label} restarted`)
   return true

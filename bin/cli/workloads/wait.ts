@@ -7,7 +7,6 @@ import type { Assessment, Cause } from '../../../lib/domain/diagnosis/report.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import type { Run, Startup, StartupGoal } from '../../../lib/domain/workloads/startup.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
-import { describeFailure } from '../client/api.ts'
 import { assess, describeCause } from '../client/diagnosis.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import { suggestRecovery } from '../client/lost-machine.ts'
@@ -186,7 +185,6 @@ function createCheck(session: Session, targets: readonly WaitTarget[], options: 
   const reportStalls = createStallReporter(session)
   const findOverdue = trackProgressDeadlines(session, targets)
   let checkStability = createStabilityCheck(session, targets, options)
-  let isReachable = true
   const check = async (): Promise<Check> => {
     const others = ((await findRegressions?.()) ?? []).filter((each) => !names.has(formatReference(each)))
     const checked = await checkHealth(session, [...targets, ...others.map(asRegression)])
@@ -202,13 +200,9 @@ function createCheck(session: Session, targets: readonly WaitTarget[], options: 
   }
   return async () => {
     try {
-      const result = await check()
-      isReachable = true
-      return result
+      return await check()
     } catch (error) {
       if (session.signal.aborted || !isTransientError(error)) throw error
-      if (isReachable) session.out.note(`${describeFailure(error)} (retrying)`)
-      isReachable = false
       // No machine can report a crash during an outage, so the period starts over.
       checkStability = createStabilityCheck(session, targets, options)
       throw error

@@ -1,4 +1,5 @@
 /** Waits until the containers of a deployed service have reached a state. */
+import { setTimeout as delay } from 'node:timers/promises'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { toPodRun } from '../../../lib/domain/workloads/runs.ts'
 import { type Run, STABILITY_PERIOD_MS, type StartupGoal } from '../../../lib/domain/workloads/startup.ts'
@@ -51,7 +52,8 @@ const VERBS: Readonly<Record<Goal, string>> = {
   replaced: 'stop its previous containers',
 }
 const ENDED: StartupGoal = { condition: 'completed', replicas: 0 }
-const POLL_MS = 200
+/** Between two reads of the project, however many services are awaited. */
+const READ_GAP_MS = 200
 const PROGRESS_INTERVAL_MS = 10_000
 
 export function createServiceWaiter(
@@ -87,7 +89,6 @@ export function createServiceWaiter(
       subject: `service ${name}`,
       read: check,
       untilMs: deadlineAfter(timeoutSeconds === undefined ? defaultTimeoutMs(first) : timeoutSeconds * 1_000),
-      minIntervalMs: POLL_MS,
     })
     if (startup.state !== 'met') {
       const status = describeProgress(service, replaced, new Date())
@@ -117,7 +118,7 @@ function createSharedPoll(session: Session, projectName: string): () => Promise<
   const read = (): Promise<DeployedProject> => {
     next = undefined
     const project = readDeployed(session, projectName)
-    current = project.catch(() => undefined)
+    current = project.catch(() => undefined).then(() => delay(READ_GAP_MS))
     return project
   }
   return () => {

@@ -14,6 +14,10 @@ export function trackServiceStartup(client: Client, workload: Reference, isChang
     const hasCrashed = runs.some((run) => run.hasCrashed)
     if (hasCrashed && goal.periodMs !== 0) withAge ??= await readAges(client, workload)
     const isWatched = (isChanged || hasCrashed) && runs.some(({ state }) => state === 'available')
-    return judge(withAge ? runs.map(withAge) : runs, isWatched ? goal : { ...goal, periodMs: 0 }, isBlocked)
+    return judge(
+      withAge ? runs.map(withAge) : runs,
+      isWatched ? { ...goal, mustObserve: isChanged } : { ...goal, periodMs: 0 },
+      isBlocked,
+    )
   }
 }

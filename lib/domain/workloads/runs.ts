@@ -39,15 +39,18 @@ export function toPodRun(pod: Readonly<Pod>, clock?: MachineClock): Run {
   const restarts = containers.reduce((sum, { restartCount = 0 }) => sum + restartCount, 0)
   const readyTime = conditions?.find(({ type }) => type === 'Ready')?.lastTransitionTime
   const startTimes = containers.map(({ state }) => state?.running?.startedAt)
+  const runState = classifyPod(pod)
+  // A health check's allowance counts from the start, even if the container was ready for a while.
+  const times = runState === 'unready' ? startTimes : [readyTime, ...startTimes]
   return {
     name: `pod/${namespace}/${name}`,
     id: [uid, restarts, readyTime].join(' '),
-    state: classifyPod(pod),
+    state: runState,
     restarts,
     hasCrashed: containers.some(
       ({ restartCount, lastState }) => restartCount > 0 && isCrash(lastState?.terminated?.reason),
     ),
-    ageMs: measureAgeMs([readyTime, ...startTimes], clock?.(pod.spec.nodeName ?? '')),
+    ageMs: measureAgeMs(times, clock?.(pod.spec.nodeName ?? '')),
   }
 }
 

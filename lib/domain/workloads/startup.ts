@@ -35,7 +35,10 @@ export interface Run {
   readonly restarts: number
   /** It was restarted after a failure of its own. */
   readonly hasCrashed: boolean
-  /** How long it has at least been in this state, by its recorded times. Absent if its machine's clock is unknown. */
+  /**
+   * How long it has at least been in this state by its recorded times, or for an unready pod, how long it has run.
+   * Absent if its machine's clock is unknown.
+   */
   readonly ageMs?: number | undefined
 }
 

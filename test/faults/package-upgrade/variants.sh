@@ -21,6 +21,8 @@ sed -i 's/^Version: .*/Version: 9.0.0/' "$work/tree/DEBIAN/control"
 sed -i 's/name:"flotilla",version:"[^"]*"/name:"flotilla",version:"9.0.0"/' "$work"/tree/usr/lib/flotilla/dist/*.js
 # As in a real release, the files that the running programs were loaded from disappear.
 mv "$work"/tree/usr/lib/flotilla/{dist,next}
+mkdir "$work/tree/usr/lib/flotilla/dist"
+mv "$work"/tree/usr/lib/flotilla/{next/files,dist/}
 sed -i 's,/dist/,/next/,' "$work/tree/usr/lib/flotilla/flotilla"
 variant newer :
 variant cannot-start 'rm usr/lib/flotilla/node; sed -i "2i exit 1" DEBIAN/{prerm,postrm}'

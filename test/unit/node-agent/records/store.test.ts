@@ -85,7 +85,7 @@ test('the leftovers of interrupted writes are removed, and records with similar 
   const volumes = openRecords(dataDir, 'volume', TEXT)
   const pod = openSample(dataDir, 'Pod')
   for (const file of [pod, volumes.file('db.new')]) await file.write('')
-  for (const path of [`${pod.path}.new`, join(volumes.path, 'db.0123456789ab.tmp')]) writeFileSync(path, '')
+  for (const path of [pod.path, join(volumes.path, 'db')]) writeFileSync(`${path}.0123456789ab.tmp`, '')
   assert.equal(await volumes.listNames(), ['db.new'])
   await removeLeftovers(dataDir, Date.now() + 3_600_000)
   assert.equal([readdirSync(dirname(pod.path)), readdirSync(volumes.path)], [['sample.json'], ['db.new']])
