@@ -45,7 +45,7 @@ function hasExamples(command: Command): boolean {
 
 test('every command is classified once in test/support/commands/classes.ts', () => {
   const classified = [...READ_COMMANDS, ...ACTIONS, ...TEXT_COMMANDS, ...HIDDEN_COMMANDS]
-  assert.equal(pathsOf(commands), classified.toSorted())
+  assert.equal(pathsOf(commands), classified.toSorted(), 'add each new command to one list of that file')
   assert.equal(pathsOf(tree.filter(isHidden)), HIDDEN_COMMANDS.toSorted())
 })
 
