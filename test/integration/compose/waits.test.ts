@@ -46,7 +46,7 @@ test('run keeps waiting for its container during an outage of the server', async
     await reportState({ waiting: { reason: 'ContainerCreating', message: 'mounting its volumes' } })
     await run.waitForOutput(/waiting for the container to start: mounting its volumes/, { timeoutMs: 15_000 })
     endpoint.refuse(true)
-    await run.waitForOutput(/the API server is unavailable/, { timeoutMs: 15_000 })
+    await run.waitForOutput(/\(retrying\)/, { timeoutMs: 15_000 })
     await reportState({ running: { startedAt: new Date().toISOString() } })
     endpoint.refuse(false)
     const { code, stderr } = await run.ended
