@@ -143,10 +143,12 @@ function openFile<T>(path: string, type: RecordType, format: Format<T>): RecordF
       }
     },
     isUnstored: () => unstored.has(path),
-    remove: () => {
+    remove: async () => {
       unstored.delete(path)
       reportedPaths.delete(path)
-      return removeDurable(path)
+      await removeDurable(path)
+      // An interrupted write leaves its staged file. Without a suffix, that name may be another record's.
+      if (suffixOf(type) !== '') await removeDurable(`${path}.new`)
     },
   }
 }
@@ -198,7 +200,7 @@ export function ignoreFullDisk(error: Error): undefined {
   return ignoreErrno('ENOSPC', 'EDQUOT')(error.cause instanceof Error ? error.cause : error)
 }
 
-/** Removes the old temporary files of interrupted writes. A staged ".new" file is reused by the next write. */
+/** Removes the old temporary files of interrupted writes. A staged ".new" file goes with its record. */
 export async function removeLeftovers(dataDir: string, nowMs: number): Promise<void> {
   for (const type of Object.values<RecordType>(RECORD_TYPES))
     await sweepTemporaries(join(dataDir, dirname(type.path)), nowMs).catch(ignoreErrno('ENOENT'))

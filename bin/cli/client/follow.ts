@@ -49,11 +49,11 @@ const INTERVAL = { shareOfElapsed: 0.03, minMs: 50, maxMs: 500, afterSlowReadMs:
 /** A single failed request is not worth a message. */
 const OUTAGE_NOTICE_MS = 1_000
 /** Long enough for a single server to reboot, or to roll back a broken package. */
-const MAX_OUTAGE_MS = 600_000
+export const MAX_OUTAGE_MS = 600_000
 
 /**
- * Reads and checks the state until there is a result. An outage of the server is waited out until the deadline or, for a
- * wait without `timeoutMs`, for ten minutes, and then rejects with its error. Ctrl-C rejects with the signal's reason.
+ * Reads and checks the state until there is a result. An outage of the server is waited out until the deadline or, while no
+ * timeout runs, for ten minutes, and then rejects with its error. Ctrl-C rejects with the signal's reason.
  */
 export async function follow<State, Result>(session: Follower, options: FollowOptions<State, Result>): Promise<Result> {
   try {
@@ -70,7 +70,7 @@ async function poll<State, Result>(session: Follower, options: FollowOptions<Sta
   const { subject, read, check, describe, minIntervalMs = 0 } = options
   const { signal } = session
   const startMs = performance.now()
-  const outage = trackOutage(session, options.timeoutMs === undefined ? MAX_OUTAGE_MS : Number.POSITIVE_INFINITY)
+  const outage = trackOutage(session)
   const timeout = startTimeout(options.timeoutMs)
   const showProgress = noteChanges(session)
   let { initial } = options
@@ -87,7 +87,7 @@ async function poll<State, Result>(session: Follower, options: FollowOptions<Sta
       if (result !== undefined) return result
     } catch (error) {
       if (signal.aborted || !isTransientError(error) || timeout.remainingMs() === 0) throw error
-      outage.record(error)
+      outage.record(error, timeout)
       await pause(signal, Math.max(INTERVAL.maxMs, minIntervalMs), timeout)
       continue
     }
@@ -104,23 +104,27 @@ async function poll<State, Result>(session: Follower, options: FollowOptions<Sta
 }
 
 interface Timeout {
+  /** False if the wait has no timeout, or if it is suspended. */
+  isRunning(): boolean
   remainingMs(): number
   restart(): void
   /** A suspended timeout does not expire, and starts over when it is resumed. */
   setSuspended(isSuspended: boolean): void
 }
 
-function startTimeout(timeoutMs = Number.POSITIVE_INFINITY): Timeout {
-  let deadlineMs = performance.now() + timeoutMs
-  const restart = (): void => {
-    deadlineMs = performance.now() + timeoutMs
-  }
+function startTimeout(timeoutMs: number | undefined): Timeout {
+  let startMs: number | undefined = performance.now()
   return {
-    remainingMs: () => Math.max(0, Math.ceil(deadlineMs - performance.now())),
-    restart,
+    isRunning: () => timeoutMs !== undefined && startMs !== undefined,
+    remainingMs: () => {
+      if (timeoutMs === undefined || startMs === undefined) return Number.POSITIVE_INFINITY
+      return Math.max(0, Math.ceil(startMs + timeoutMs - performance.now()))
+    },
+    restart: () => {
+      startMs = performance.now()
+    },
     setSuspended: (isSuspended) => {
-      if (isSuspended) deadlineMs = Number.POSITIVE_INFINITY
-      else if (deadlineMs === Number.POSITIVE_INFINITY) restart()
+      startMs = isSuspended ? undefined : (startMs ?? performance.now())
     },
   }
 }
@@ -146,19 +150,19 @@ async function pause(signal: AbortSignal, intervalMs: number, timeout: Timeout):
 }
 
 interface Outage {
-  /** Rethrows the error once the outage has lasted too long. */
-  record(error: unknown): void
+  /** Rethrows the error once the outage has lasted too long, unless a timeout will end the wait. */
+  record(error: unknown, timeout: Timeout): void
   end(): void
 }
 
-function trackOutage({ out }: Follower, limitMs: number): Outage {
+function trackOutage({ out }: Follower): Outage {
   let sinceMs: number | undefined
   let isAnnounced = false
   return {
-    record: (error) => {
+    record: (error, timeout) => {
       sinceMs ??= performance.now()
       const durationMs = performance.now() - sinceMs
-      if (durationMs >= limitMs) throw error
+      if (durationMs >= MAX_OUTAGE_MS && !timeout.isRunning()) throw error
       if (isAnnounced || durationMs < OUTAGE_NOTICE_MS) return
       isAnnounced = true
       out.note(`${describeFailure(error)} (retrying)`)

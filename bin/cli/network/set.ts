@@ -121,15 +121,15 @@ async function followSwitch(
         throw new Error('another client has changed the pod network; run "flotilla network status"')
       return { network, progress: describeProgress(network, fleet) }
     },
-    check: ({ progress }, { elapsedMs }) => {
+    check: ({ network, progress }, { elapsedMs }) => {
+      if (progress !== undefined && elapsedMs >= timeoutMs) throw new Error(describeTimeout(network))
       if (progress !== undefined) lastProblemMs = elapsedMs
       const hasSettled = progress === undefined && elapsedMs - lastProblemMs >= settleMs
       return hasSettled ? true : undefined
     },
     describe: ({ progress }) => (progress === lastWarning ? undefined : progress),
     // A switch that finishes just in time must still be able to settle.
-    suspendsTimeout: ({ progress }) => progress === undefined,
-    timeoutMs,
+    timeoutMs: timeoutMs + settleMs,
     minIntervalMs: CHECK_INTERVAL_MS,
     onTimeout: ({ network }) => {
       throw new Error(describeTimeout(network))

@@ -13,7 +13,7 @@ import { REBOOT_WAIT_MS } from '../../../lib/domain/update/rebooting.ts'
 import { UPGRADE_OPERATION } from '../../../lib/domain/upgrade/progress.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { follow } from '../client/follow.ts'
+import { follow, MAX_OUTAGE_MS } from '../client/follow.ts'
 import { listObjects } from '../client/objects.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
@@ -41,7 +41,7 @@ export async function followUpgrade(
   const tolerateOlderServer = (error: unknown): Upgrade => {
     if (!isApiError(error, 404)) throw error
     missingSinceMs ??= performance.now()
-    if (performance.now() - missingSinceMs > scaledTimeout(CONTROLLER_WAIT_MS)) throw error
+    if (performance.now() - missingSinceMs > MAX_OUTAGE_MS) throw error
     return previous
   }
   try {
@@ -56,7 +56,7 @@ export async function followUpgrade(
         await printProgress(session, upgrade, targets)
         const status = currentStatus(upgrade)
         if (status && status.phase !== 'RollingOut') return status
-        requireController(upgrade, elapsedMs - changedAtMs)
+        if (missingSinceMs === undefined) requireController(upgrade, elapsedMs - changedAtMs)
         return undefined
       },
       continuation: UPGRADE_OPERATION,
