@@ -3,7 +3,7 @@
  * type tolerates less. A damaged record is logged once, and is left in place.
  */
 import { readFileSync } from 'node:fs'
-import { mkdir, rename, writeFile } from 'node:fs/promises'
+import { mkdir, rename, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import type { Logger } from 'pino'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
@@ -148,7 +148,7 @@ function openFile<T>(path: string, type: RecordType, format: Format<T>): RecordF
       reportedPaths.delete(path)
       await removeDurable(path)
       // An interrupted write leaves its staged file. Without a suffix, that name may be another record's.
-      if (suffixOf(type) !== '') await removeDurable(`${path}.new`)
+      if (suffixOf(type) !== '') await rm(`${path}.new`, { force: true })
     },
   }
 }
