@@ -127,7 +127,7 @@ fill_package() {
   ln -s ../../../lib/flotilla/docs "$doc/manual"
   ln -s ../../../lib/flotilla/manifests "$doc/examples"
   cp dist/files/install/*.service "$root/usr/lib/systemd/system/"
-  install -D -m 644 dist/files/install/network-manager.conf "$root/usr/lib/NetworkManager/conf.d/flotilla.conf"
+  install -D -m 644 manifests/install/network-manager.conf "$root/usr/lib/NetworkManager/conf.d/flotilla.conf"
   # A link instead of a conffile, about which dpkg could prompt during an unattended upgrade.
   mkdir -p "$root/etc/needrestart/conf.d"
   ln -s /usr/lib/flotilla/manifests/install/needrestart.conf "$root/etc/needrestart/conf.d/flotilla.conf"
