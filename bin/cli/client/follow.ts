@@ -11,6 +11,8 @@ import { isTransientError } from './watch.ts'
 
 export interface Wait {
   readonly elapsedMs: number
+  /** Infinite while no timeout runs. */
+  readonly remainingMs: number
   /** Grants the whole timeout again, for an operation that is making progress. */
   restartTimeout(): void
 }
@@ -82,7 +84,9 @@ async function poll<State, Result>(session: Follower, options: FollowOptions<Sta
       state = initial ?? (await read())
       initial = undefined
       readMs = performance.now() - readStartMs
-      const wait = { elapsedMs: performance.now() - startMs, restartTimeout: timeout.restart }
+      if (state !== undefined) timeout.setSuspended(options.suspendsTimeout?.(state) === true)
+      const elapsedMs = performance.now() - startMs
+      const wait = { elapsedMs, remainingMs: timeout.remainingMs(), restartTimeout: timeout.restart }
       const result = state === undefined ? undefined : await check(state, wait)
       if (result !== undefined) return result
     } catch (error) {
@@ -96,7 +100,6 @@ async function poll<State, Result>(session: Follower, options: FollowOptions<Sta
 
     const progress = describe?.(state)
     showProgress(progress)
-    timeout.setSuspended(options.suspendsTimeout?.(state) === true)
     if (timeout.remainingMs() === 0)
       return await (options.onTimeout ?? failWith(describeTimeout(subject, progress)))(state)
     await pause(signal, Math.max(chooseInterval(performance.now() - startMs, readMs), minIntervalMs), timeout)
@@ -129,13 +132,21 @@ function startTimeout(timeoutMs: number | undefined): Timeout {
   }
 }
 
-/** Returns a function that prints a line on standard error, unless it is empty or repeats the previous one. */
-export function noteChanges({ out }: Pick<Follower, 'out'>): (line: string | undefined) => void {
-  let previous: string | undefined
+/** Returns a function that prints a line, unless it is empty or repeats the last one that was printed. */
+export function printChanges<Printed>(
+  print: (line: string) => Printed,
+): (line: string | undefined) => Printed | undefined {
+  let printed: string | undefined
   return (line) => {
-    if (line && line !== previous) out.note(printable(line))
-    previous = line
+    if (!line || line === printed) return undefined
+    printed = line
+    return print(line)
   }
+}
+
+/** Like `printChanges`, on standard error. */
+export function noteChanges({ out }: Pick<Follower, 'out'>): (line: string | undefined) => void {
+  return printChanges((line) => out.note(printable(line)))
 }
 
 /** The pause is at least as long as the read, up to a limit, which spares a busy server. */
@@ -185,7 +196,7 @@ function failWith(message: string): () => never {
 }
 
 /** Tells the user that only the command has stopped, and how to follow or cancel the operation. */
-export function noteContinuation({ out, signal }: Follower, subject: string, commands: OperationCommands): void {
+function noteContinuation({ out, signal }: Follower, subject: string, commands: OperationCommands): void {
   const cause = signal.aborted ? 'interrupted' : 'stopped waiting'
   out.note([`${cause}: ${subject} continues`, ...formatOperation(commands)].join('\n  '))
 }

@@ -6,7 +6,7 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import { drainOperation } from '../../../lib/domain/diagnosis/drain.ts'
 import { activeRequest, hasActiveRequest, requestStatus } from '../../../lib/domain/machines/drain-request.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { follow, readerOf, type Wait } from '../client/follow.ts'
+import { follow, printChanges, readerOf, type Wait } from '../client/follow.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import type { Print } from '../volumes/transfers.ts'
@@ -46,10 +46,7 @@ const PENDING: DrainState = { outcome: 'pending', message: NO_CONTROLLER }
 export async function followDrain(session: Session, drain: Drain): Promise<DrainState> {
   const printLine = printChanges(drain.print)
   const printDetail = printChanges(drain.print)
-  let lastCopyMs = 0
-  const check = async (state: DrainState, { elapsedMs }: Wait): Promise<DrainState | undefined> => {
-    if (isCopying(state)) lastCopyMs = elapsedMs
-    const remainingMs = drain.timeoutMs - (elapsedMs - lastCopyMs)
+  const check = async (state: DrainState, { elapsedMs, remainingMs }: Wait): Promise<DrainState | undefined> => {
     if (state.outcome === 'done') await drain.awaitReplacements(remainingMs, printDetail)
     await printLine(state === PENDING && elapsedMs > NO_CONTROLLER_AFTER_MS ? NO_CONTROLLER : state.line)
     await printDetail(state.detail)
@@ -61,25 +58,12 @@ export async function followDrain(session: Session, drain: Drain): Promise<Drain
       read: createReader(session, drain),
       check,
       timeoutMs: drain.timeoutMs,
-      suspendsTimeout: isCopying,
+      suspendsTimeout: ({ outcome }) => outcome === 'copying',
       onTimeout: (state) => state,
     })
   } catch (error) {
     if (session.signal.aborted || !isTransientError(error)) throw error
     return { outcome: 'unreachable', message: errorMessage(error) }
-  }
-}
-
-function isCopying({ outcome }: DrainState): boolean {
-  return outcome === 'copying'
-}
-
-function printChanges(print: Print): (line: string | undefined) => Promise<void> {
-  let printed: string | undefined
-  return async (line) => {
-    if (line === undefined || line === printed) return
-    printed = line
-    await print(line)
   }
 }
 
