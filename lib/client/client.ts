@@ -10,6 +10,7 @@ import * as z from 'zod'
 import type { ApiObject, Kind, Metadata, ObjectOf } from '../../crds/kind/kind.ts'
 import { ServiceAccount } from '../../crds/kubernetes/index.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
+import { LIST_TIMEOUT_MS, PATCH_TYPES, toDeleteOptions } from './conventions.ts'
 import { type Credentials, type CredentialsSource, createCredentials } from './credentials.ts'
 import { type History, REVISIONS } from './history.ts'
 import { createTransport, type Query, queryString, type Requests, type Transport } from './transport.ts'
@@ -165,9 +166,7 @@ export type ConnectOptions = CredentialsSource & {
   readonly dropsManagedFields?: boolean
 }
 
-const LIST_TIMEOUT_MS = 30_000
 const DRY_RUN = { query: { dryRun: 'All' } } as const
-const PATCH_TYPES = { merge: 'application/merge-patch+json', json: 'application/json-patch+json' } as const
 
 /** Reads the kubeconfig, throwing if it is unreadable. Connects on the first call. */
 export function connect(options: ConnectOptions): ApiClient {
@@ -236,13 +235,12 @@ function selectors({ fieldSelector, labelSelector, resourceVersion }: ListOption
   return { fieldSelector, labelSelector, resourceVersion }
 }
 
-/** All options are in the body, because kube-apiserver ignores the query of a request that has one. */
 function deleteOptions(
   preconditions: Readonly<Record<'uid' | 'resourceVersion', string | undefined>>,
   gracePeriodSeconds: number | undefined,
 ): { readonly body?: unknown } {
   if ((preconditions.uid ?? preconditions.resourceVersion ?? gracePeriodSeconds) === undefined) return {}
-  return { body: { apiVersion: 'v1', kind: 'DeleteOptions', preconditions, gracePeriodSeconds } }
+  return { body: toDeleteOptions({ preconditions, gracePeriodSeconds }) }
 }
 
 const TOKEN_REQUEST = { apiVersion: 'authentication.k8s.io/v1', kind: 'TokenRequest' }
@@ -266,12 +264,11 @@ function createMetadataClient(request: Transport['request'], credentials: Creden
       request('PATCH', objectPath(resource, name, o), {
         ...o,
         ...acceptObject,
-        contentType: 'application/merge-patch+json',
+        contentType: PATCH_TYPES.merge,
         body: { metadata },
       }),
     delete: async (resource, name, { uid, resourceVersion, propagationPolicy, ...o }) => {
-      const preconditions = { uid, resourceVersion }
-      const body = { apiVersion: 'v1', kind: 'DeleteOptions', preconditions, propagationPolicy }
+      const body = toDeleteOptions({ preconditions: { uid, resourceVersion }, propagationPolicy })
       await request('DELETE', objectPath(resource, name, o), { ...o, ...acceptObject, body, ignoreBody: true })
     },
   }

@@ -5,6 +5,7 @@
 import type { ApiObject, Metadata } from '../../../crds/kind/kind.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
+import { type Deletion, LIST_TIMEOUT_MS, PATCH_TYPES, toDeleteOptions } from '../../../lib/client/conventions.ts'
 import {
   apiVersionOf,
   collectionPath,
@@ -39,12 +40,7 @@ export interface PatchOptions extends WriteOptions {
   readonly subresource?: 'status'
 }
 
-export interface DeleteOptions extends WriteOptions {
-  /** A mismatch is a 409. */
-  readonly preconditions?: { readonly uid?: string | undefined; readonly resourceVersion?: string | undefined }
-  readonly gracePeriodSeconds?: number | undefined
-  readonly propagationPolicy?: 'Background' | 'Foreground' | 'Orphan' | undefined
-}
+export interface DeleteOptions extends WriteOptions, Deletion {}
 
 export interface ObjectList<T> {
   readonly items: readonly T[]
@@ -70,13 +66,7 @@ export interface Route<Result, Body = undefined> {
   readonly types?: { readonly body: Body; readonly result: Result }
 }
 
-const PATCH_TYPES = {
-  merge: 'application/merge-patch+json',
-  strategic: 'application/strategic-merge-patch+json',
-  json: 'application/json-patch+json',
-} as const
 const MAX_PATCH_ATTEMPTS = 5
-const LIST_TIMEOUT_MS = 30_000
 
 export async function callRoute<Result, Body>(
   api: Requests,
@@ -178,15 +168,11 @@ export async function deleteObject(
   api: Requests,
   type: ResourceType,
   name: string,
-  { preconditions, gracePeriodSeconds, propagationPolicy, isDryRun, ...options }: DeleteOptions = {},
+  options: DeleteOptions = {},
 ): Promise<ApiObject> {
-  // kube-apiserver ignores the query of a request that has a body, but the audit log reads a dry run from the query.
-  const dryRun = isDryRun ? ['All'] : undefined
-  const body = { apiVersion: 'v1', kind: 'DeleteOptions', preconditions, gracePeriodSeconds, propagationPolicy, dryRun }
-  return await send(api, 'DELETE', objectPath(type, name, options.namespace), {
-    ...withDryRun({ ...options, isDryRun }),
-    body,
-  })
+  const path = objectPath(type, name, options.namespace)
+  // The audit log reads a dry run from the query, so it is there as well as in the body.
+  return await send(api, 'DELETE', path, { ...withDryRun(options), body: toDeleteOptions(options) })
 }
 
 function withDryRun(options: WriteOptions): CallOptions {

@@ -6,6 +6,7 @@ import { isRecord, ownField, setOwnProperty } from '../../../crds/kind/record.ts
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { retry } from '../../async/retry.ts'
 import { ignoreApiError, isApiError } from '../../client/api-error.ts'
+import { PATCH_TYPES } from '../../client/conventions.ts'
 import { CHECK_REVERT } from '../../client/history.ts'
 import { collectionPath, objectPath, type ResourceType } from '../../client/resources.ts'
 import type { Requests } from '../../client/transport.ts'
@@ -125,7 +126,7 @@ async function applyOnce(
   if (patch === undefined) return { outcome: 'unchanged', object: current, before: current, warnings }
   const answer = await api.request('PATCH', pathOf(type, wanted), {
     query: writeQuery(options),
-    contentType: 'application/merge-patch+json',
+    contentType: PATCH_TYPES.merge,
     body: options.isConditional ? withVersionOf(current, patch) : patch,
     signal: options.signal,
   })
