@@ -183,7 +183,8 @@ export function createTransferPrinter(print: Print): TransferPrinter {
 function describeProgress({ spec, status = {} }: VolumeTransfer, elapsedMs: number): string {
   const { phase, machineName, totalBytes, progress, message } = status
   if (phase === undefined) return elapsedMs > NO_CONTROLLER_AFTER_MS ? (message ?? 'waiting for the controllers') : ''
-  const total = totalBytes ? ` of about ${formatBytes(totalBytes)}` : ''
+  // The total is an estimate, which the copy can exceed.
+  const total = totalBytes && totalBytes >= (progress?.bytes ?? 0) ? ` of about ${formatBytes(totalBytes)}` : ''
   const copied = progress?.bytes ? `: ${formatBytes(progress.bytes)}${total}` : ''
   const steps: Steps = { ...STEPS, ...(spec.unitName && UNIT_STEPS), ...OPERATION_STEPS[transferOperation({ spec })] }
   const step = steps[phase] ?? `copying to ${machineName}${copied}`

@@ -175,6 +175,22 @@ test('a pod that was ready on a removed machine counts as down', async () => {
   assert.match(stderr, 'was down before')
 })
 
+test('a repeated move fails again if the application has not returned since the first', async () => {
+  const namespace = 'repeated'
+  await createApplication(namespace, 'Ready')
+  const draft = { metadata: { name: 'first' }, spec: { claimName: 'data', machineName: 'm1' } }
+  const first = await fleet.admin.create(VolumeTransfer, draft, { namespace })
+  const success = report(first, { ...SUCCEEDED, machineName: 'm1' })
+  await writeReport(namespace, withBaseline(success, await observe(namespace)))
+  await setPodState(namespace, 'CrashLoopBackOff')
+  const moved = await fleet.admin.get(VolumeTransfer, 'first', { namespace })
+  await writeReport(namespace, reportRecovery(moved, await observe(namespace)))
+
+  const { code, stderr } = await (await replaceData(namespace, 'move --to m1 --timeout 1s')).ended
+  assert.is(code, 1, stderr)
+  assert.match(stderr, 'has moved, but its application is not available')
+})
+
 test('--all waits too, and counts the data as restored even if its application does not return', async () => {
   await fleet.admin.create(BackupRepository, {
     metadata: { name: 'default' },
