@@ -9,7 +9,7 @@ import { formatReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { CommandFailure } from '../terminal/failure.ts'
 import { hasPods, isSameType, readPods } from '../workloads/members.ts'
-import { deadlineAfter, explainFailure, waitUntilHealthy } from '../workloads/wait.ts'
+import { continuationOfRollout, deadlineAfter, explainFailure, waitUntilHealthy } from '../workloads/wait.ts'
 
 export function startsRollout({ type }: Reference, { action, changes }: UndoResult): boolean {
   const hasRollouts = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, UNITS].some((each) => isSameType(each, type))
@@ -26,7 +26,13 @@ export async function awaitRollout(
   const untilMs = deadlineAfter(timeoutMs)
   // A Unit restarts in place, which its recorded times may not show.
   const countsUptime = action === 'Unchanged' || !isSameType(reference.type, UNITS)
-  const failure = await waitUntilHealthy(session, [reference], { untilMs, stableMs: STABILITY_PERIOD_MS, countsUptime })
+  const options = {
+    untilMs,
+    stableMs: STABILITY_PERIOD_MS,
+    countsUptime,
+    continuation: continuationOfRollout(reference),
+  }
+  const failure = await waitUntilHealthy(session, [reference], options)
   if (failure) throw new CommandFailure([await explainFailure(session, failure)])
   if (hasPods(reference.type)) await awaitReplacedPods(session, reference, untilMs)
 }

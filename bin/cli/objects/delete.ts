@@ -169,7 +169,7 @@ async function deleteOne(
 async function waitForAll(session: Session, deleting: readonly Deleting[], timeoutMs: number): Promise<string[]> {
   // As in kubectl, 0 means no limit.
   const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
-  // The concurrent waits announce an outage once.
+  // The concurrent waits announce an outage or an interruption once.
   const waiting = { ...session, out: { ...session.out, note: noteChanges(session) } }
   const remaining: string[] = []
   await mapConcurrentlyInOrder(
@@ -189,12 +189,13 @@ async function waitUntilGone(session: Session, { target, uid }: Deleting, endMs:
   const { type, name, namespace } = target
   const metadata = { name, ...(namespace && { namespace }), ...(uid && { uid }) }
   return await follow<ApiObject, string | undefined>(session, {
-    subject: qualifiedName(type, name),
+    subject: 'the deletion',
     read: readerOf(session, type, { metadata }),
     check: () => undefined,
     onDeleted: () => undefined,
     timeoutMs: endMs - performance.now(),
     onTimeout: (object) => describePendingDeletion(type, object),
+    continuation: { follow: 'flotilla status' },
   })
 }
 

@@ -27,7 +27,7 @@ import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { cancelRestart, restartUnit } from '../units/restart.ts'
 import { readPods } from './members.ts'
-import { deadlineAfter, printFailure, waitUntilHealthy } from './wait.ts'
+import { continuationOfRollout, deadlineAfter, printFailure, type WaitOptions, waitUntilHealthy } from './wait.ts'
 
 interface RestartOptions {
   readonly namespace?: string
@@ -148,7 +148,7 @@ async function rollOut(session: Session, workload: Reference, pods: readonly Pod
     signal,
   })
   for (const pod of blocking) await evict(session, pod, limits.untilMs)
-  return await waitUntilUp(session, workload, limits)
+  return await waitUntilUp(session, workload, { ...limits, continuation: continuationOfRollout(workload) })
 }
 
 function ownerOf(pod: Pod, label: string): Reference {
@@ -208,8 +208,8 @@ function evictionRoute(name: string, namespace: string | undefined): Route<unkno
   return { method: 'POST', path: `${objectPath(PODS, name, namespace)}/eviction` }
 }
 
-async function waitUntilUp(session: Session, reference: Reference, limits: Limits): Promise<boolean> {
-  const failure = await waitUntilHealthy(session, [reference], limits)
+async function waitUntilUp(session: Session, reference: Reference, options: WaitOptions): Promise<boolean> {
+  const failure = await waitUntilHealthy(session, [reference], options)
   if (failure) await printFailure(session, failure)
   return failure === undefined
 }

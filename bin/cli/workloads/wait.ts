@@ -3,7 +3,7 @@
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { isFailedJobVerdict } from '../../../lib/client/message-compat.ts'
 import { CRON_JOBS, JOBS, knownType, PODS, UNITS } from '../../../lib/client/resources.ts'
-import type { Assessment, Cause } from '../../../lib/domain/diagnosis/report.ts'
+import type { Assessment, Cause, OperationCommands } from '../../../lib/domain/diagnosis/report.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import type { Run, Startup, StartupGoal } from '../../../lib/domain/workloads/startup.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
@@ -43,6 +43,8 @@ export interface WaitOptions {
   readonly stableMs: number
   /** The time for which the targets have already been up counts toward that period. */
   readonly countsUptime?: boolean
+  /** For a rollout that continues after Ctrl-C. */
+  readonly continuation?: OperationCommands
   /** Finds other objects that must be healthy in this check. */
   readonly findRegressions?: (() => Promise<readonly Reference[]>) | undefined
   /** Runs after each check, and returns whether it has more to do. With it, no failure counts as final. */
@@ -93,6 +95,10 @@ export function deadlineAfter(timeoutMs: number): number {
   return timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
 }
 
+export function continuationOfRollout(reference: Reference): OperationCommands {
+  return { follow: `flotilla status ${formatReference(reference)}` }
+}
+
 export async function checkHealth(session: Session, targets: readonly WaitTarget[]): Promise<Checked[]> {
   const assessments = (await assess(session, targets)).map(ignoreEarlierFailures)
   const checked = targets.map((target, at) =>
@@ -133,7 +139,7 @@ async function withRunningJob(session: Session, checked: Checked): Promise<Check
   return { target, assessment: { ...assessment, verdict: 'is running', health: 'healthy' } }
 }
 
-function isOwnCause({ type, name }: Reference, cause: Cause | undefined): cause is Cause {
+export function isOwnCause({ type, name }: Reference, cause: Cause | undefined): cause is Cause {
   return cause?.object.kind === type.kind && cause.object.name === name
 }
 
@@ -146,9 +152,10 @@ export async function waitUntilHealthy(
   if (targets.length === 0 && options.findRegressions === undefined) return undefined
   try {
     const { startup, failure } = await followStartup(session, {
-      subject: 'everything to be healthy',
+      subject: 'the rollout',
       read: createCheck(session, targets, options),
       untilMs: options.untilMs,
+      continuation: options.continuation,
       isFinal: (check) => check.failure.isFinal === true && options.repair === undefined,
       minIntervalMs: options.stableMs === 0 ? 0 : PERIOD_POLL_MS,
     })
