@@ -9,15 +9,27 @@ import { toObjectRef } from './result.ts'
 /** An agent renews four times per lease, so a renewal that is merely late does not reach this. */
 const SILENT_SHARE = 1 / 2
 
+interface Silence {
+  readonly silenceMs: number
+  readonly leaseMs: number
+}
+
+/** Undefined unless the machine has missed a heartbeat. */
+export function findSilence(machineName: string, view: View): Silence | undefined {
+  const heartbeat = view.findHeartbeat(machineName)
+  const leaseMs = (heartbeat?.lease.spec?.leaseDurationSeconds ?? 0) * 1_000
+  if (heartbeat === undefined || leaseMs === 0) return undefined
+  const silenceMs = view.now.getTime() - heartbeat.atMs
+  return silenceMs > leaseMs * SILENT_SHARE ? { silenceMs, leaseMs } : undefined
+}
+
 /** The machines that are still Ready, but have missed a heartbeat. */
 export function findSilentMachines(view: View): Notice[] {
   const ready = view.list<Machine>(Machine).filter(isMachineReady)
   return ready.flatMap((machine): Notice[] => {
-    const heartbeat = view.findHeartbeat(machine.metadata.name)
-    const leaseMs = (heartbeat?.lease.spec?.leaseDurationSeconds ?? 0) * 1_000
-    if (heartbeat === undefined || leaseMs === 0) return []
-    const silenceMs = view.now.getTime() - heartbeat.atMs
-    if (silenceMs <= leaseMs * SILENT_SHARE) return []
+    const silence = findSilence(machine.metadata.name, view)
+    if (silence === undefined) return []
+    const { silenceMs, leaseMs } = silence
     const message = `has sent no heartbeat for ${humanDuration(silenceMs)}, and is considered lost after ${humanDuration(leaseMs)}`
     return [{ object: toObjectRef(machine), message, isDown: true }]
   })

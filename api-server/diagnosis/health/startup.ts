@@ -5,11 +5,11 @@ import { isParent } from '../../../crds/unit/unit-set.ts'
 import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import { controllerUid } from '../../../lib/domain/workloads/owner-references.ts'
 import { listRuns } from '../../../lib/domain/workloads/runs.ts'
-import { judgeStartup } from '../../../lib/domain/workloads/startup.ts'
+import { judgeStartup, type Run } from '../../../lib/domain/workloads/startup.ts'
 import type { Indexer } from '../object-index.ts'
 import { WORKLOADS } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
-import { findMachineTimeMs } from './heartbeats.ts'
+import { findMachineTimeMs, findSilence } from './heartbeats.ts'
 import { isOfKind } from './result.ts'
 
 const byController: Indexer = (handle, source) => {
@@ -20,12 +20,18 @@ const byController: Indexer = (handle, source) => {
 export async function withStartup(object: PartialObject, assessment: Assessment, view: View): Promise<Assessment> {
   const members = view.query?.startup ? await listMembers(object, view) : undefined
   if (members === undefined) return assessment
-  const runs = listRuns(members, (machineName) => findMachineTimeMs(machineName, view))
+  const timedRuns = listRuns(members, (machineName) => findMachineTimeMs(machineName, view))
+  const runs = timedRuns.map((run) => (isUnconfirmed(run, view) ? { ...run, isUnconfirmed: true } : run))
   // The health already accounts for the number of replicas.
   const isBlocked = (assessment.currentHealth ?? assessment.health) !== 'healthy'
   const observation = { nowMs: view.now.getTime(), isBlocked }
   const { state, remainingMs } = judgeStartup(runs, { condition: 'healthy', replicas: 0 }, observation)
   return { ...assessment, startup: { state, remainingMs, runs } }
+}
+
+/** A run has an age only if this server has seen a heartbeat of its machine, and can thus miss the next one. */
+function isUnconfirmed({ ageMs, machineName = '' }: Run, view: View): boolean {
+  return ageMs !== undefined && findSilence(machineName, view) !== undefined
 }
 
 /** Undefined if the object runs nothing, or if the caller may not list what it runs. */

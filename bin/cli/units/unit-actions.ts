@@ -12,7 +12,7 @@ import { type Api, describeFailure } from '../client/api.ts'
 import { callRoute, type Route } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { followStartup, trackStartup } from '../workloads/startup.ts'
+import { followStartup, trackObjectStartup } from '../workloads/startup.ts'
 import { deadlineAfter } from '../workloads/wait.ts'
 import { holderOf, instancesOf, readUnit, unitNameOf } from './units.ts'
 
@@ -104,7 +104,7 @@ async function waitUntilUp(
   const { name, resourceVersion } = previous.metadata
   const hasProbe = previous.spec.readinessProbe !== undefined
   const goal: StartupGoal = { condition: 'healthy', replicas: 1, periodMs: stableMs, mustObserve: true }
-  const judge = trackStartup()
+  const judge = trackObjectStartup(session, { type: UNITS, namespace: undefined, name })
   const startMs = performance.now()
   const read = async () => {
     const unit = await readUnit(session.api, name, session.signal)
@@ -117,7 +117,7 @@ async function waitUntilUp(
     const hasFinished = run.state === 'completed' || (run.state === 'exited' && !hasProbe)
     const cause = isReported && !hasFinished ? failure(unit) : undefined
     const isBlocked = isPreviousProcess || !isReported || cause !== undefined
-    return { unit, cause, startup: judge([run], goal, isBlocked) }
+    return { unit, cause, startup: await judge([run], goal, isBlocked) }
   }
   const { unit, cause, startup } = await followStartup(session, {
     subject: name,
@@ -148,7 +148,9 @@ export function formatSuccess(unit: Readonly<Unit>, before: ProcessState, after:
 
 export function formatFailure(unit: Readonly<Unit>, why: string, verb: Verb): string {
   const { name } = unit.metadata
-  return `${name} was not ${verb}ed on ${holderOf(unit)}: ${printable(why)}\n  flotilla journal ${name} -n 50`
+  const holder = holderOf(unit)
+  if (holder === undefined) return `${name} was not ${verb}ed: ${printable(why)}\n  flotilla why ${name}`
+  return `${name} was not ${verb}ed on ${holder}: ${printable(why)}\n  flotilla journal ${name} -n 50`
 }
 
 /** Slightly longer than the agent waits for a unit to stop and start. */

@@ -11,10 +11,13 @@ import { type Client, readMembers } from './members.ts'
 
 export type StartupTracker = (runs: readonly Run[], goal: StartupGoal, isBlocked?: boolean) => Startup
 
-/** Adds the present age to a run that the server has reported. */
-export type WithAge = (run: Run) => Run
+export type ObjectTracker = (runs: readonly Run[], goal: StartupGoal, isBlocked?: boolean) => Promise<Startup>
 
-interface StartupWait<State> extends Pick<FollowOptions<State, State>, 'subject' | 'describe' | 'minIntervalMs'> {
+/** Adds what only a server knows about a run: its present age, and whether its machine is silent. */
+type Completion = (run: Run) => Run
+
+interface StartupWait<State>
+  extends Pick<FollowOptions<State, State>, 'subject' | 'describe' | 'minIntervalMs' | 'continuation'> {
   readonly read: () => Promise<State>
   /** The time by which the condition must be met, on the monotonic clock. */
   readonly untilMs: number
@@ -24,6 +27,8 @@ interface StartupWait<State> extends Pick<FollowOptions<State, State>, 'subject'
 
 /** Time for the check that ends a period. */
 const LAST_CHECK_MS = 5_000
+/** The server's report about the runs may be this old when a wait succeeds. */
+const MAX_REPORT_AGE_MS = 500
 
 /** Returns `judgeStartup` for one wait, with its clock and its memory. */
 export function trackStartup(): StartupTracker {
@@ -69,13 +74,28 @@ async function readRunsWithoutAges(session: Session, reference: Reference): Prom
   return listRuns(members ?? [])
 }
 
-/** For a caller that reads the pods itself. Never rejects, because a run without an age is only observed for longer. */
-export async function readAges(client: Client, reference: Reference): Promise<WithAge> {
+/** Like `trackStartup`, for a caller that reads an object's runs itself. It asks the server as a period begins and ends. */
+export function trackObjectStartup(client: Client, reference: Reference): ObjectTracker {
+  const judge = trackStartup()
+  let complete: Completion = (run) => run
+  let rereadMs = 0
+  return async (runs, goal, isBlocked) => {
+    const hasPeriod = goal.periodMs !== 0 && !isBlocked && runs.some(({ state }) => state === 'available')
+    const isDue = hasPeriod && performance.now() >= rereadMs
+    if (isDue) complete = await readCompletion(client, reference)
+    const startup = judge(runs.map(complete), goal, isBlocked)
+    if (isDue) rereadMs = performance.now() + Math.max(startup.remainingMs - MAX_REPORT_AGE_MS, MAX_REPORT_AGE_MS)
+    return startup
+  }
+}
+
+/** Never rejects, because a run without an age is only observed for longer. */
+async function readCompletion(client: Client, reference: Reference): Promise<Completion> {
   const [assessment] = await assess(client, [reference], { startup: true }).catch(() => [])
   const readMs = performance.now()
-  const agesMs = new Map(assessment?.startup?.runs.map(({ id, ageMs }) => [id, ageMs]))
+  const reported = new Map(assessment?.startup?.runs.map((run) => [run.id, run]))
   return (run) => {
-    const ageMs = agesMs.get(run.id)
-    return ageMs === undefined ? run : { ...run, ageMs: ageMs + performance.now() - readMs }
+    const { ageMs, isUnconfirmed } = reported.get(run.id) ?? {}
+    return ageMs === undefined ? run : { ...run, ageMs: ageMs + performance.now() - readMs, isUnconfirmed }
   }
 }

@@ -7,10 +7,10 @@ import { noteChanges } from '../../cli/client/follow.ts'
 import { isTransientError } from '../../cli/client/watch.ts'
 import type { Change } from '../../cli/objects/atomic/change.ts'
 import { printable } from '../../cli/terminal/output.ts'
-import { checkHealth } from '../../cli/workloads/wait.ts'
+import { type Checked, checkHealth, isOwnCause } from '../../cli/workloads/wait.ts'
 import type { DependencyCondition } from '../schema.ts'
 import { CONDITION_VERBS, describeFailedExit, describeStartup, listCurrentPods } from './conditions.ts'
-import type { NamespaceWatch } from './namespace-watch.ts'
+import type { NamespaceWatch, Observed } from './namespace-watch.ts'
 import type { Operation } from './operation.ts'
 import { trackServiceStartup } from './service-startup.ts'
 import type { WaitLimits } from './wait-limits.ts'
@@ -22,7 +22,7 @@ export interface ServiceWait {
   readonly limits: WaitLimits
   /** How long the condition must hold without a restart. */
   readonly holdMs: number
-  /** An unchanged service is held only if it has crashed. */
+  /** The time for which an unchanged service has been up counts toward `holdMs`. */
   readonly isChanged?: boolean
   /** On the monotonic clock. */
   readonly untilMs: number
@@ -43,19 +43,20 @@ export async function waitForService(
   watch: NamespaceWatch,
   wait: ServiceWait,
 ): Promise<string | undefined> {
-  const { workload, condition, limits, holdMs, isChanged = false, untilMs } = wait
+  const { name, workload, condition, limits, holdMs, isChanged = false, untilMs } = wait
   const judge = trackServiceStartup(operation.transaction.session, workload, isChanged)
-  const reportProgress = createProgress(operation, wait)
+  const note = noteChanges({ out: operation.report })
   let nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
   for (;;) {
     const observed = watch.observe()
     const { runs, goal } = describeStartup(workload.after, condition, observed)
     const { state, failure, remainingMs, memory } = await judge(runs, { ...goal, ...limits, periodMs: holdMs })
-    if (failure !== undefined)
-      return failure === 'failed' ? describeFailedExit(workload.after, observed) : FAILURES[failure]
+    if (failure !== undefined) return describeFailure(failure, workload, observed)
     if (state === 'met') return undefined
     const nowMs = performance.now()
-    if (nowMs >= untilMs && memory.hasRelapsed) return 'did not stay up before the timeout'
+    const pods = listCurrentPods(workload.after, observed)
+    if (nowMs >= untilMs && memory.hasRelapsed)
+      return `did not stay up before the timeout${describeLastExit(name, pods)}`
     if (state === 'stabilizing') {
       await watch.waitForChange(remainingMs)
       continue
@@ -63,33 +64,47 @@ export async function waitForService(
     if (nowMs >= untilMs) return `did not ${CONDITION_VERBS[condition]} before the timeout`
     if (nowMs < nextProgressMs) {
       await watch.waitForChange(Math.min(nextProgressMs, untilMs) - nowMs)
-    } else {
-      await reportProgress(listCurrentPods(workload.after, observed))
-      nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
+      continue
     }
+    const checked = await checkWorkload(operation, workload)
+    if (checked && isDeleted(checked)) return 'was deleted'
+    if (checked) note(`  waiting for ${name} to ${CONDITION_VERBS[condition]}: ${describeProgress(checked, pods)}`)
+    nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
   }
+}
+
+function describeFailure(failure: StartupFailure, workload: Change, observed: Observed): string {
+  return failure === 'failed' ? describeFailedExit(workload.after, observed) : FAILURES[failure]
 }
 
 function describeActivity(pods: readonly Pod[]): string {
   return pods.some(({ status }) => status?.phase === 'Running') ? 'is running' : 'has no running container'
 }
 
-/** Reports the diagnosis whenever it changes. */
-function createProgress(
-  { transaction, report }: Operation,
-  { name, workload, condition }: ServiceWait,
-): (pods: readonly Pod[]) => Promise<void> {
-  const note = noteChanges({ out: report })
-  return async (pods) => {
-    const [checked] = await checkHealth(transaction.session, [workload]).catch((error: unknown) => {
-      if (isTransientError(error)) return []
-      throw error
-    })
-    if (checked === undefined) return
-    const { cause, because, verdict } = checked.assessment
-    // The verdict of a Job only counts its pods.
-    const state = workload.after.kind === 'Job' ? describeActivity(pods) : verdict
-    const detail = cause ? formatCause(cause) : printable(because[0] ?? `it ${state}`)
-    note(`  waiting for ${name} to ${CONDITION_VERBS[condition]}: ${detail}`)
+/** The diagnosis of a crash loop can find it between two crashes, and then has no cause. */
+function describeLastExit(service: string, pods: readonly Pod[]): string {
+  const containers = pods.flatMap(({ status }) => status?.containerStatuses ?? [])
+  const [exit] = containers.flatMap(({ lastState }) => lastState?.terminated ?? [])
+  return exit ? `: it last exited with code ${exit.exitCode}; see "flotilla compose logs ${service}"` : ''
+}
+
+/** Undefined during an outage of the server. */
+async function checkWorkload({ transaction }: Operation, workload: Change): Promise<Checked | undefined> {
+  try {
+    const [checked] = await checkHealth(transaction.session, [workload])
+    return checked
+  } catch (error) {
+    if (isTransientError(error)) return undefined
+    throw error
   }
+}
+
+function isDeleted({ target, assessment: { cause } }: Checked): boolean {
+  return isOwnCause(target, cause) && cause.reason === 'NotFound'
+}
+
+function describeProgress({ target, assessment: { cause, because, verdict } }: Checked, pods: readonly Pod[]): string {
+  // The verdict of a Job only counts its pods.
+  const state = target.type.kind === 'Job' ? describeActivity(pods) : verdict
+  return cause ? formatCause(cause) : printable(because[0] ?? `it ${state}`)
 }

@@ -51,6 +51,7 @@ export function toPodRun(pod: Readonly<Pod>, clock?: MachineClock): Run {
       ({ restartCount, lastState }) => restartCount > 0 && isCrash(lastState?.terminated?.reason),
     ),
     ageMs: measureAgeMs(times, clock?.(pod.spec.nodeName ?? '')),
+    machineName: pod.spec.nodeName,
   }
 }
 
@@ -76,6 +77,7 @@ export function toUnitRun(unit: Readonly<Unit>, clock?: MachineClock): Run {
     restarts,
     hasCrashed: restarts > 0 && !mayRunPeriodically(unit),
     ageMs: measureAgeMs(times, clock?.(machineName)),
+    machineName,
   }
 }
 

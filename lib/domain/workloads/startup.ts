@@ -40,6 +40,9 @@ export interface Run {
    * Absent if its machine's clock is unknown.
    */
   readonly ageMs?: number | undefined
+  readonly machineName?: string | undefined
+  /** Its machine has missed a heartbeat, so a crash may not have been reported. */
+  readonly isUnconfirmed?: boolean | undefined
 }
 
 export interface StartupGoal {
@@ -122,7 +125,10 @@ export function judgeStartup(runs: readonly Run[], goal: StartupGoal, observatio
   if (failure !== undefined) return { state: 'failed', failure, remainingMs: 0, relapsed, memory }
   if (!isMet) return { state: 'pending', remainingMs: 0, relapsed, memory }
   const remainingMs = computeRemainingMs(runs, goal, nowMs - metSinceMs, hasRelapsed)
-  return { state: remainingMs > 0 ? 'stabilizing' : 'met', remainingMs, relapsed, memory }
+  if (remainingMs > 0) return { state: 'stabilizing', remainingMs, relapsed, memory }
+  // This is no relapse: the goal is met with the next heartbeat, if one arrives.
+  const isUnconfirmed = goal.periodMs !== 0 && runs.some((run) => run.state === 'available' && run.isUnconfirmed)
+  return { state: isUnconfirmed ? 'pending' : 'met', remainingMs, relapsed, memory }
 }
 
 function observeRun(run: Run, { runs }: StartupMemory, nowMs: number): ObservedRun {

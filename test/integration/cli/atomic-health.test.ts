@@ -6,9 +6,10 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
-import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
+import { registerSimulatedMachine, renewLease } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
 import {
   commandsFor,
   config,
@@ -74,6 +75,32 @@ test('a unit that fails through a dependency that the API does not show fails th
   await command.waitForOutput(/error: unit\/client.service failed[\s\S]*namespace\/far deleted/, { timeoutMs: 30_000 })
   await flotilla('delete unit client.service')
   assert.is((await command.ended).code, 1)
+})
+
+test('a repeated apply notices the crash of a unit that has just started', async () => {
+  const file = join(tempDir(), 'broken')
+  const manifest = unit('repeated', `until test -e ${file}; do sleep 0.1; done; exit 1`)
+  await apply(0, ATOMIC, manifest)
+  const command = startApply('--wait --min-ready 60s', [manifest])
+  await command.waitForOutput(/to confirm/)
+  writeFileSync(file, '')
+  const { code, stderr } = await command.ended
+  await flotilla('delete unit repeated.service')
+  assert.is(code, 1, stderr)
+})
+
+test('a pod on a machine that has missed a heartbeat does not count as up', async () => {
+  await registerSimulatedMachine(fleet.admin, 'silent', {}, 12_000)
+  try {
+    await renewLease(fleet.admin, 'silent')
+    const pod = core('Pod', 'silent', { spec: { nodeName: 'silent', containers: POD.containers } })
+    await apply(0, '', pod)
+    const isReported = async () => /no heartbeat|silent.*not ready/i.test((await flotilla('status')).stdout)
+    await until(isReported, { what: 'the silence is reported', timeoutMs: 30_000 })
+    await apply(1, '--wait --min-ready 1s --timeout 2s', pod)
+  } finally {
+    await flotilla('delete pod/silent machine/silent')
+  }
 })
 
 test('objects that were already unhealthy, or that another client breaks, do not fail the apply', async () => {

@@ -3,7 +3,7 @@
 
 import * as assert from 'uvu/assert'
 import { EXITED_CONDITION } from '../../../crds/keys/workloads.ts'
-import { Pod } from '../../../crds/kubernetes/index.ts'
+import { Deployment, Pod } from '../../../crds/kubernetes/index.ts'
 import { type CommandResult, runCommand, startCommand } from '../../support/clients/cli.ts'
 import { writeProject } from '../../support/compose/compose.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -26,6 +26,42 @@ test('up announces no success if a container does not start', async () => {
   const { stderr } = await up('held', {}, '-d', '--wait-timeout', '3')
   assert.match(stderr, 'service web did not start', stderr)
   assert.not.match(stderr, 'the project was applied')
+})
+
+test('up --wait fails if the service is deleted, even without a timeout', async () => {
+  fleet.simulatedPods.hold(isPodOf('deleted', 'web'))
+  const result = up('deleted', {}, '--wait', '--wait-timeout', '0')
+  const scope = { namespace: 'deleted' }
+  await until(async () => (await fleet.admin.list(Pod, scope)).items[0], { what: 'the pod', timeoutMs: 30_000 })
+  await fleet.admin.delete(Deployment, 'web', scope)
+  const { code, stderr } = await result
+  assert.is(code, 1, stderr)
+  assert.match(stderr, 'service web was deleted')
+})
+
+test('up --wait of an unchanged service that has just started notices its crash', async () => {
+  const started = await up('repeated', {}, '--wait', '--min-ready', '0')
+  assert.is(started.code, 0, started.stderr)
+  let hasEnded = false
+  const result = up('repeated', {}, '--wait', '--min-ready', '60s', '--wait-timeout', '5').finally(() => {
+    hasEnded = true
+  })
+  const scope = { namespace: 'repeated', type: 'merge', subresource: 'status' } as const
+  const [pod] = (await fleet.admin.list(Pod, scope)).items
+  // Between its crashes the pod is ready, and only its last state shows them.
+  let restartCount = 0
+  const crash = async (): Promise<boolean> => {
+    const lastState = { terminated: { exitCode: 3, reason: 'Error' } }
+    const container = { name: 'web', image: 'busybox:1', imageID: '', ready: true, state: { running: {} }, lastState }
+    const body = { status: { containerStatuses: [{ ...container, restartCount: ++restartCount }] } }
+    await fleet.admin.patch(Pod, pod?.metadata.name ?? '', { ...scope, body })
+    return hasEnded
+  }
+  await until(crash, { what: 'the command exits', timeoutMs: 60_000 })
+  const { code, stderr } = await result
+  assert.is(code, 1, stderr)
+  assert.match(stderr, 'did not stay up before the timeout: it last exited with code 3')
+  assert.is((await runCommand(['compose', '-p', 'repeated', 'down'], fleet)).code, 0)
 })
 
 test('run keeps waiting for its container during an outage of the server', async () => {

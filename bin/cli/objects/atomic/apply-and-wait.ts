@@ -7,6 +7,7 @@ import { LAST_APPLIED } from '../../../../crds/kubernetes/well-known-keys.ts'
 import { childController } from '../../../../lib/async/abort.ts'
 import { filterKeys } from '../../../../lib/domain/history/content.ts'
 import type { Manifest, ManifestError } from '../../../../lib/domain/manifests/manifest-text.ts'
+import { STABILITY_PERIOD_MS } from '../../../../lib/domain/workloads/startup.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import { describeFailure } from '../../client/api.ts'
@@ -161,11 +162,12 @@ async function waitForApplied(transaction: Transaction, untilMs: number, stableM
   const awaited = unique([...applied.values()].filter(isAwaited)).map((change) => targetOf(client, change))
   const deleted = new Set(deletions.map(formatReference))
   const remaining = baseline.healthy.filter((each) => !deleted.has(formatReference(each)))
-  const failure = await waitUntilHealthy(session, unique([...awaited, ...remaining]), {
-    untilMs,
-    stableMs: hasWritten(transaction) ? stableMs : 0,
-    findRegressions: hasWritten(transaction) ? baseline.regressions?.find : undefined,
-  }).finally(() => following.abort())
+  // An apply without changes cannot break anything, but an earlier one may have started a crash loop.
+  const checks = hasWritten(transaction)
+    ? { stableMs, findRegressions: baseline.regressions?.find }
+    : { stableMs: transaction.minReadyMs ?? STABILITY_PERIOD_MS, countsUptime: true }
+  const targets = unique([...awaited, ...remaining])
+  const failure = await waitUntilHealthy(session, targets, { untilMs, ...checks }).finally(() => following.abort())
   if (failure !== undefined) {
     transaction.unhealthyObjects = failure.unhealthy.map(({ target }) => target)
     throw new CommandFailure([await explainFailure(session, failure)])

@@ -70,6 +70,13 @@ test('a run without an age is observed for the whole period', () => {
   assert.is(observe({ ...HEALTHY, periodMs: 60_000 }, [0, up])?.remainingMs, 60_000)
 })
 
+test('a silent machine delays the success, and the period does not start over', () => {
+  const up = run('available')
+  const silent = run('available', { isUnconfirmed: true })
+  assert.is(observe(HEALTHY, [0, up], [6_000, silent])?.state, 'pending')
+  assert.is(observe(HEALTHY, [0, up], [6_000, silent], [6_500, up])?.state, 'met')
+})
+
 test('a recorded age counts, unless the caller must observe the period', () => {
   assert.is(observe(HEALTHY, [0, run('available', { ageMs: 4_000 })])?.remainingMs, 2_000)
   const old = run('available', { ageMs: 60_000, hasCrashed: true })
