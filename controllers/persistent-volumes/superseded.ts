@@ -65,6 +65,8 @@ export function planRebinding(observed: Observed): Step | undefined {
   if (heldBy(volume)) return undefined
   const previousName = claim.metadata.annotations?.[REPLACED_VOLUME] ?? ''
   if (claim.spec.volumeName !== name) return previousName === name ? { do: 'release' } : undefined
+  // The deletion would also release the successor, which may hold the data of a later claim with the same name.
+  if (claim.metadata.deletionTimestamp) return undefined
   const previous = findVolume(previousName)
   if (previous && supersededBy(previous) && belongsTo(previous, claim)) return undefined
   const next = findVolume(successor.name)

@@ -25,9 +25,11 @@ export async function expectProblem(workload: Stateful): Promise<void> {
   await eventually(`a problem of ${workload.name}`, () => hasProblem(workload))
 }
 
-export async function expectUnknownData(workload: Stateful): Promise<void> {
-  await eventually(`unknown data of ${workload.name}`, async () => (await listRecords(workload)).some(isUnknownData))
+export async function expectUnknownData(workload: Stateful): Promise<Copy> {
+  const findUnknown = async (): Promise<Copy | undefined> => (await listRecords(workload)).find(isUnknownData)
+  const unknown = await eventually(`unknown data of ${workload.name}`, findUnknown)
   await expectProblem(workload)
+  return unknown
 }
 
 export async function expectNoProblem(workload: Stateful): Promise<void> {

@@ -89,6 +89,27 @@ async function followRecreatedClaim(operator: Operator): Promise<void> {
   await expectNoProblem(database)
 }
 
+/** The backup was taken while the claim was being deleted. That deletion must not apply to its successor's data. */
+async function keepSuccessorOfDeletedClaim(operator: Operator): Promise<void> {
+  const { fleet } = operator
+  const database = new ClaimWorkload(operator)
+  await startOnFirstMachine(database)
+  await database.deleteClaim()
+  const backup = await fleet.server.storage.read()
+  await database.recreateClaim()
+  await writeLabel(database, 'new')
+  const running = describeProcesses(database)
+  fleet.restoreServer(backup)
+  await elapse(OBSERVATION_MS)
+  await database.delete()
+  const unknown = await expectUnknownData(database)
+  await database.apply()
+  await elapse(OBSERVATION_MS)
+  await expectRunning(database)
+  await transfer(database, { copyName: unknown.metadata.name })
+  await expectRunning(database, ...running)
+}
+
 /** The claim is newer than the backup, and is applied again. */
 async function awaitNewerClaim(operator: Operator): Promise<void> {
   const { fleet } = operator
@@ -238,6 +259,7 @@ export const RESTORED_SERVER_SCENARIOS: readonly Scenario[] = [
   { name: 'restored-server/reverted-claim', play: keepRevertedClaim },
   { name: 'restored-server/missed-deletion', play: keepRevertedAfterOutage },
   { name: 'restored-server/recreated-claim', play: followRecreatedClaim },
+  { name: 'restored-server/terminating-claim', play: keepSuccessorOfDeletedClaim },
   { name: 'restored-server/newer-claim', play: awaitNewerClaim },
   { name: 'restored-server/early-apply', play: applyBeforeReport },
   { name: 'restored-server/discarded-claim', play: discardNewerClaim },
