@@ -92,7 +92,8 @@ test('the claims of a scratch namespace are erased with it', async () => {
 /** Each run writes 512 KiB to each of its claims. Odd runs delete them while the pod uses them. */
 async function runBuild(number: number, claimCount: number) {
   const usedPercent = async () => Number.parseInt(await fleet.on('m1', `df --output=pcent ${VOLUMES} | tail -n 1`), 10)
-  await until(async () => (await usedPercent()) < 90, { what: 'room for the next run', ...SLOW })
+  // The agent erases until 83.5% are used, and stops a writer at 90%. A run of 25 claims adds 4.2%.
+  await until(async () => (await usedPercent()) <= 85, { what: 'room for the next run', ...SLOW })
   const inside = { namespace: 'ci' }
   const workloads = claimWorkloads(fleet.admin, 'ci')
   const claims = Array.from({ length: claimCount }, (_, index) => `run-${number}-${index}`)
@@ -123,7 +124,7 @@ test('1,000 deleted claims neither fill the disk nor flood the status, and a rep
 
   await fleet.admin.create(Namespace, { metadata: { name: 'ci' } })
   const paths = []
-  for (let number = 0; number < 25; number++) paths.push(await runBuild(number, 40))
+  for (let number = 0; number < 40; number++) paths.push(await runBuild(number, 25))
 
   const hasSettled = async () => {
     const { problems, notices } = await readStatus()
@@ -136,7 +137,7 @@ test('1,000 deleted claims neither fill the disk nor flood the status, and a rep
     return notices.length < 10
   }
   await until(hasSettled, { what: 'one problem and the notice', ...SLOW })
-  assert.equal([await exists(reported), await exists(paths[0]), await exists(paths[24])], [true, false, true])
+  assert.equal([await exists(reported), await exists(paths[0]), await exists(paths.at(-1))], [true, false, true])
   const { items } = await fleet.admin.list(DataCopy, { namespace: 'ci' })
   assert.ok(items.length > 400, `${items.length} copies remain, although the disk has room for 500`)
 })
