@@ -12,11 +12,12 @@ import {
 } from '../../crds/machine/volume-directories.ts'
 import { type Copy, findCurrent, isAbandoned, isUnknownData } from '../../lib/domain/data-copies/copies.ts'
 import { UNDO_PERIOD_MS } from '../../lib/domain/data-copies/deleted-claims.ts'
+import { findLatest } from '../../lib/domain/data-copies/deliveries.ts'
 import { isReachableFrom, pinnedMachine } from '../../lib/domain/data-copies/volume-affinity.ts'
 import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { targetVolumeName } from '../volume-transfer/observed.ts'
-import { findLatest, findVolume, hasUndoPeriod, type Observed, type Volume } from './observed.ts'
+import { findVolume, hasUndoPeriod, type Observed, type Volume } from './observed.ts'
 import { pinVolume } from './pinning.ts'
 import { promote, record, type Step } from './steps.ts'
 

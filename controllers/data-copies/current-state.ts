@@ -1,13 +1,14 @@
 /** Decides which copy of a Unit's state is current. Pure. */
 
 import { heldBy } from '../../crds/machine/volume-directories.ts'
-import { hasInstalledState, replacedStateSuffix, wasUnnecessary } from '../../crds/machine/volume-transfer.ts'
+import { hasInstalledState, replacedStateSuffix } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { hasDurableState, staysWithState } from '../../lib/domain/backups/state-directories.ts'
 import { type Copy, findCurrent, generationOf, isDisowned } from '../../lib/domain/data-copies/copies.ts'
+import { findLastDelivery } from '../../lib/domain/data-copies/deliveries.ts'
 import { findLastMachine, hasOlderAgent, withInferredCopy } from './inferred.ts'
-import { findLatest, findMachine, type Observed, reportsCopies, type Transfer } from './observed.ts'
+import { findMachine, type Observed, reportsCopies, type Transfer } from './observed.ts'
 import { buildCurrentStatus, nextGeneration, patchSpec, promote, record, type Step } from './steps.ts'
 
 type StatefulUnit = Readonly<Unit>
@@ -52,17 +53,13 @@ function promoteDelivered(transfer: Transfer, observed: Observed): Step | undefi
 /** While a fleet is rolled back to an older release, its transfers leave the records unchanged. */
 function promoteUnrecorded(observed: Observed): Step | undefined {
   const origin = findCurrent(observed.copies)?.status?.origin
-  const last = findLastDelivery(observed)
+  const last = findLastDelivery(observed.transfers)
   if (origin === undefined || last === undefined || last.metadata.uid === origin.transferUID) return undefined
   const { machineName = '', progress } = last.status ?? {}
   const isOfOlderRelease = (progress?.version ?? 0) < RECORDED_TRANSFER_VERSION
   const isLater = Date.parse(last.metadata.creationTimestamp ?? '') > Date.parse(origin.time)
   if (!isOfOlderRelease || !isLater) return undefined
   return withInferredCopy(machineName, last.metadata.uid ?? '', observed, (copy) => promote(copy, last, observed))
-}
-
-function findLastDelivery({ transfers }: Observed): Transfer | undefined {
-  return findLatest(transfers.filter((transfer) => transfer.status?.phase === 'Succeeded' && !wasUnnecessary(transfer)))
 }
 
 /** An upgraded agent reports the directories that the controller has recorded for it. */
@@ -160,7 +157,7 @@ function promoteUnused(unit: StatefulUnit, observed: Observed): Step | undefined
 
 /** State from before the records may have been delivered by a transfer whose source is still kept. */
 function findFirstOrigin({ spec }: Copy, observed: Observed): Transfer | 'Creation' {
-  const last = findLastDelivery(observed)
+  const last = findLastDelivery(observed.transfers)
   const isFirstRecord = observed.copies.every((copy) => generationOf(copy) === 0)
   return isFirstRecord && last?.status?.machineName === spec.machineName ? last : 'Creation'
 }

@@ -65,8 +65,3 @@ export function findReplacingTransfer({ status }: Copy, { transfers }: Observed)
 export function isBeingTransferred({ transfers }: Observed): boolean {
   return transfers.some((transfer) => !isFinished(transfer))
 }
-
-export function findLatest(transfers: readonly Transfer[]): Transfer | undefined {
-  const phaseMs = ({ status }: Transfer): number => Date.parse(status?.phaseTime ?? '')
-  return transfers.toSorted((a, b) => phaseMs(b) - phaseMs(a))[0]
-}

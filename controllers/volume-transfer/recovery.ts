@@ -1,6 +1,16 @@
 /** Reports in the condition Available whether the application has returned after its transfer. Pure. */
 import type { Condition } from '../../crds/kind/metadata.ts'
-import { AVAILABLE, type AvailabilityReason, findAvailability } from '../../crds/machine/volume-transfer.ts'
+import {
+  AVAILABLE,
+  type AvailabilityReason,
+  affects,
+  findAvailability,
+  type TransferStatus,
+  transferOperation,
+  transferTarget,
+  wasUnnecessary,
+} from '../../crds/machine/volume-transfer.ts'
+import { findLastDelivery } from '../../lib/domain/data-copies/deliveries.ts'
 import { judgeStartup } from '../../lib/domain/workloads/startup.ts'
 import {
   countAvailable,
@@ -23,11 +33,28 @@ const MAX_NAMED_REPLICAS = 10
 /** Adds the state of the application to a step that admits a transfer. */
 export function withBaseline(step: Step, observed: Observed): Step {
   if (step.do !== 'report' || step.status.phase === undefined || step.status.phase === 'Failed') return step
-  const replicas = listReplicas({ ...step.transfer, status: step.status }, observed)
+  const admitted = { ...step.transfer, status: step.status }
+  const inherited = findInheritedBaseline(admitted, observed)
+  if (inherited) return report(step.transfer, { ...step.status, baseline: inherited })
+  const replicas = listReplicas(admitted, observed)
   // A pod keeps its last status for a while after its machine was lost.
   const reachable = replicas.filter(({ machineName }) => hasReadyMachine(machineName, observed))
   const baseline = { replicas: replicas.length, availableReplicas: countAvailable(reachable) }
   return report(step.transfer, { ...step.status, baseline })
+}
+
+/** A repeated move must bring back what the first one has stopped, unless the user has since removed the workload. */
+function findInheritedBaseline(transfer: Transfer, observed: Observed): TransferStatus['baseline'] {
+  const first = findRepeatedMove(transfer, observed)
+  const isAwaited = first !== undefined && isRecovering(first) && findAvailability(first)?.reason !== 'ReplicasMissing'
+  return isAwaited ? first.status?.baseline : undefined
+}
+
+/** For a move that had nothing to do: the move that brought the data there. */
+function findRepeatedMove(transfer: Transfer, { transfers }: Observed): Transfer | undefined {
+  if (!wasUnnecessary(transfer)) return undefined
+  const last = findLastDelivery(transfers.filter((other) => affects(transferTarget(transfer), other)))
+  return last && transferOperation(last) === 'Move' ? last : undefined
 }
 
 /** The condition is final once it is true, because a later outage has another cause. */
@@ -94,7 +121,8 @@ function assessStability(transfer: Transfer, replicas: readonly Replica[], { now
 }
 
 /** The pods or Units that use the data of any member, and are meant to keep running. */
-function listReplicas(transfer: Transfer, observed: Observed): Replica[] {
+function listReplicas(requested: Transfer, observed: Observed): Replica[] {
+  const transfer = findRepeatedMove(requested, observed) ?? requested
   const { spec, status } = transfer
   if (spec.unitName) {
     const names = status?.units ?? [spec.unitName]

@@ -2,17 +2,8 @@
 
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import {
-  affects,
-  findAvailability,
-  listMembers,
-  transferTarget,
-  type VolumeTransfer,
-  wasUnnecessary,
-} from '../../../crds/machine/volume-transfer.ts'
-import { TRANSFERS } from '../../../lib/client/resources.ts'
+import { affects } from '../../../crds/machine/volume-transfer.ts'
 import { hasFeature } from '../client/fleet-info.ts'
-import { listObjects } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { parseSource } from './backups.ts'
@@ -44,32 +35,10 @@ export async function move(session: Session, words: readonly string[], options: 
       exitCode = 1
       continue
     }
-    const awaited = (await findUnrecoveredMove(session, transfers)) ?? transfers
-    if ((await finishReplacement(session, awaited, timeoutMs)) !== 0) {
+    if ((await finishReplacement(session, transfers, timeoutMs)) !== 0) {
       if (remaining.length > 0) session.out.note(`not moved: ${remaining.map(sourceKey).join(', ')}`)
       return 1
     }
   }
   return exitCode
-}
-
-/**
- * A repeated move has nothing to do, and finds the application down. So it waits for the earlier move instead, if that
- * has stopped the application, and the application has not returned since.
- */
-async function findUnrecoveredMove(
-  { api, signal }: Session,
-  transfers: readonly VolumeTransfer[],
-): Promise<VolumeTransfer[] | undefined> {
-  const [repeated] = transfers
-  if (repeated === undefined || !transfers.every(wasUnnecessary)) return undefined
-  const { items } = await listObjects(api, TRANSFERS, { namespace: repeated.metadata.namespace, signal })
-  const effective = items.filter((each) => each.status?.phase === 'Succeeded' && !wasUnnecessary(each))
-  const finishTime = ({ status }: VolumeTransfer): string => status?.phaseTime ?? ''
-  const last = effective
-    .filter((each) => affects(transferTarget(repeated), each))
-    .toSorted((one, other) => finishTime(one).localeCompare(finishTime(other)))
-    .at(-1)
-  if (last === undefined || last.spec.machineName !== repeated.spec.machineName) return undefined
-  return findAvailability(last)?.status === 'True' ? undefined : listMembers(last, items)
 }

@@ -88,7 +88,8 @@ async function createApplication(namespace: string, podState?: string, nodeName 
 async function observe(namespace: string): Promise<Observed> {
   const { items: pods } = await fleet.admin.list(Pod, { namespace })
   const { items: machines } = await fleet.admin.list(Machine)
-  const observed: Partial<Observed> = { machines, listClaimPods: () => pods, now: readClock() }
+  const { items: transfers } = await fleet.admin.list(VolumeTransfer, { namespace })
+  const observed: Partial<Observed> = { machines, transfers, listClaimPods: () => pods, now: readClock() }
   return observed as Observed
 }
 
