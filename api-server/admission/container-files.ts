@@ -1,5 +1,7 @@
 /** Warns of the containers' files that stay on a machine if its workloads start elsewhere. */
-import { type Machine, Pod } from '../../crds/index.ts'
+import { DaemonSet, Deployment, Job, type Machine, Pod, StatefulSet } from '../../crds/index.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { SERVICE_LABEL } from '../../crds/kubernetes/compose-labels.ts'
 import {
   findUnmountedData,
   listServicesWithData,
@@ -11,6 +13,7 @@ import { abbreviateList } from '../../lib/util/text.ts'
 import type { ListVisible } from './visible-objects.ts'
 
 const MAX_NAMED = 5
+const WORKLOAD_KINDS = [Deployment, StatefulSet, DaemonSet, Job]
 
 export function describeContainerFiles(machine: Readonly<Machine>, listVisible: ListVisible): string[] {
   const { name } = machine.metadata
@@ -23,8 +26,9 @@ export function describeContainerFiles(machine: Readonly<Machine>, listVisible: 
     .map(({ metadata }) => `${metadata.namespace}/${metadata.name}`)
   const running = new Set(pods.filter(({ spec }) => spec.nodeName).map(successionKey))
   const nameIfStopped = (key: string): string | string[] => {
-    const { namespace, service } = parseServiceKey(key) ?? {}
-    return service && podsByNamespace.get(namespace) && !running.has(key) ? `${namespace}/${service}` : []
+    const { namespace = '', service } = parseServiceKey(key) ?? {}
+    if (!service || !podsByNamespace.get(namespace) || running.has(key)) return []
+    return mayExist(namespace, service, listVisible) ? `${namespace}/${service}` : []
   }
   const withData = listServicesWithData(machine)
   const tied = withData.flatMap(nameIfStopped)
@@ -52,4 +56,10 @@ export function describeContainerFiles(machine: Readonly<Machine>, listVisible: 
       `${name} has the only copy of data that ${abbreviateList(visible, MAX_NAMED)} left behind; see "flotilla status"`,
     )
   return warnings
+}
+
+/** A machine lists the files of a deleted service for a while. */
+function mayExist(namespace: string, service: string, listVisible: ListVisible): boolean {
+  const isOfService = ({ metadata }: ApiObject): boolean => metadata.labels?.[SERVICE_LABEL] === service
+  return WORKLOAD_KINDS.some((kind) => listVisible<ApiObject>(kind, namespace)?.some(isOfService) ?? true)
 }

@@ -12,8 +12,10 @@ import { findMovableData, type MovableData } from '../../lib/domain/data-copies/
 import {
   describeMachineData,
   describePinnedData,
+  describePinnedPods,
   describeSoleCopies,
   MAX_NAMED,
+  type SoleCopy,
 } from '../../lib/domain/data-copies/on-machine.ts'
 import { findPeers, hasHealthyReplica, type RedundancySources } from '../../lib/domain/data-copies/redundancy.ts'
 import { describeStayingState, findStayingCopies, findStayingState } from '../../lib/domain/data-copies/staying.ts'
@@ -63,7 +65,8 @@ function describeDrain(machine: Readonly<Machine>, listVisible: ListVisible, reg
   const moving = moveVolumes
     ? findMovableData(name, listStored(registry, PersistentVolume), listStored(registry, Unit), remove)
     : undefined
-  const { warnings: data } = describeStayingData(name, listVisible, registry, moving)
+  const { warnings: data, staying } = describeStayingData(name, listVisible, registry, moving)
+  if (!remove) data.push(...describePinnedPods(name, staying))
   if (data.length > 0 && !moveVolumes) data.push(...suggestMove(machine))
   const images = describeSoleImages(machine, listVisible, registry)
   if (images === undefined) return data
@@ -107,6 +110,7 @@ function suggestMove(machine: Readonly<Machine>): string[] {
 
 interface StayingData {
   readonly warnings: string[]
+  readonly staying: readonly SoleCopy[]
   /** False if all of it has a healthy replica. */
   readonly isAtRisk: boolean
 }
@@ -124,9 +128,9 @@ function describeStayingData(
   const units = findStayingState(name, listVisible<Unit>(Unit) ?? [], moving)
   const warnings = [...ofCopies, ...describeStayingState(name, units)]
   const isReplicated = staying?.every(({ copy, isCurrent }) => isCurrent && hasHealthyReplica(findPeers(copy, sources)))
-  if (isReplicated && units.length === 0) return { warnings, isAtRisk: false }
+  if (isReplicated && units.length === 0) return { warnings, staying: staying ?? [], isAtRisk: false }
   const advice = `copy that data before you erase ${name} or run "apt purge flotilla" on it; "flotilla volume list" shows all of it`
-  return { warnings: [...warnings, advice], isAtRisk: true }
+  return { warnings: [...warnings, advice], staying: staying ?? [], isAtRisk: true }
 }
 
 /** A user who may list a StatefulSet may know which of its members are healthy. */

@@ -6,10 +6,12 @@ import * as assert from 'uvu/assert'
 import { openApi } from '../../../bin/cli/client/api.ts'
 import { DataCopy, Machine, Unit } from '../../../crds/index.ts'
 import { HELD_BY } from '../../../crds/keys/volumes.ts'
+import { SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { withDrain } from '../../../crds/machine/drain.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type CommandResult, runCommand } from '../../support/clients/cli.ts'
 import { copyOn } from '../../support/objects/running-objects.ts'
+import { deployment, podSpec } from '../../support/objects/workload-objects.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('failover of units with state')
@@ -119,6 +121,20 @@ test('a cordon warns of the data that a drain would leave or wait for, also on a
   await fleet.admin.create(DataCopy, record, { namespace: 'default' })
   await patch(`${API}/namespaces/default/datacopies/${claim.metadata.name}/status`, { status: claim.status })
   assert.match(await cordon(), /claim default.data; an evicted pod/)
+  const drain = { spec: { unschedulable: true, taints: withDrain({}) } }
+  assert.match(await patch('/api/v1/nodes/m4?dryRun=All', drain), /claim default.data; an evicted pod .* stays down/)
+})
+
+test('a cordon warns of the files of a stopped Compose service, but not of a deleted one', async () => {
+  await fleet.admin.create(Machine, { metadata: { name: 'm5' } })
+  const containerFiles = ['default/Service/stopped', 'default/Service/deleted']
+  await patch(`${API}/machines/m5/status`, { status: { containerFiles } })
+  const stopped = deployment('stopped', podSpec(), { replicas: 0 })
+  const metadata = { name: 'stopped', labels: { [SERVICE_LABEL]: 'stopped' } }
+  assert.is((await flotilla('apply -f -', JSON.stringify({ ...stopped, metadata }))).code, 0)
+  const warnings = await patch('/api/v1/nodes/m5?dryRun=All', { spec: { unschedulable: true } })
+  assert.match(warnings, /stopped Compose services lose their files .*default.stopped/)
+  assert.not.match(warnings, 'deleted')
 })
 
 test.run()
