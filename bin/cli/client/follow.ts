@@ -106,6 +106,11 @@ async function poll<State, Result>(session: Follower, options: FollowOptions<Sta
   }
 }
 
+/** On the monotonic clock. As in kubectl, a timeout of 0 means no limit. */
+export function deadlineAfter(timeoutMs: number): number {
+  return timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
+}
+
 interface Timeout {
   /** False if the wait has no timeout, or if it is suspended. */
   isRunning(): boolean

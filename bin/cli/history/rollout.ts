@@ -4,12 +4,12 @@ import type { UndoResult } from '../../../lib/client/history.ts'
 import { DAEMON_SETS, DEPLOYMENTS, PODS, STATEFUL_SETS, UNITS } from '../../../lib/client/resources.ts'
 import { isOnLostMachine, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
-import { follow } from '../client/follow.ts'
+import { deadlineAfter, follow } from '../client/follow.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { CommandFailure } from '../terminal/failure.ts'
 import { hasPods, isSameType, readPods } from '../workloads/members.ts'
-import { continuationOfRollout, deadlineAfter, explainFailure, waitUntilHealthy } from '../workloads/wait.ts'
+import { continuationOfRollout, explainFailure, waitUntilHealthy } from '../workloads/wait.ts'
 
 export function startsRollout({ type }: Reference, { action, changes }: UndoResult): boolean {
   const hasRollouts = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, UNITS].some((each) => isSameType(each, type))

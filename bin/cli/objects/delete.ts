@@ -14,7 +14,7 @@ import {
 } from '../../../lib/client/resources.ts'
 import type { Manifest, ManifestError } from '../../../lib/domain/manifests/manifest-text.ts'
 import { describeFailure } from '../client/api.ts'
-import { follow, noteChanges, readerOf } from '../client/follow.ts'
+import { deadlineAfter, follow, noteChanges, readerOf } from '../client/follow.ts'
 import { deleteObject, listObjects } from '../client/objects.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Reference } from '../client/reference.ts'
@@ -167,8 +167,7 @@ async function deleteOne(
 
 /** Describes the objects that are left at the timeout, with their finalizers. */
 async function waitForAll(session: Session, deleting: readonly Deleting[], timeoutMs: number): Promise<string[]> {
-  // As in kubectl, 0 means no limit.
-  const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
+  const endMs = deadlineAfter(timeoutMs)
   // The concurrent waits announce an outage or an interruption once.
   const waiting = { ...session, out: { ...session.out, note: noteChanges(session) } }
   const remaining: string[] = []

@@ -6,14 +6,14 @@ import { objectPath, UNITS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { type ActionResponse, describeInactiveReason } from '../../../lib/domain/agent-api/observed-unit.ts'
 import { toUnitRun } from '../../../lib/domain/workloads/runs.ts'
-import { STABILITY_PERIOD_MS, type StartupGoal } from '../../../lib/domain/workloads/startup.ts'
+import { STABILITY_PERIOD_MS, type Startup, type StartupGoal } from '../../../lib/domain/workloads/startup.ts'
 import { failure } from '../../../lib/domain/workloads/unit-state.ts'
 import { type Api, describeFailure } from '../client/api.ts'
+import { deadlineAfter } from '../client/follow.ts'
 import { callRoute, type Route } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { followStartup, trackObjectStartup } from '../workloads/startup.ts'
-import { deadlineAfter } from '../workloads/wait.ts'
 import { holderOf, instancesOf, readUnit, unitNameOf } from './units.ts'
 
 type Verb = 'restart' | 'reload'
@@ -82,8 +82,7 @@ async function actOnUnit(
     const hasProcess = unit.spec.desiredState === 'launched' && Boolean(answer.after?.mainPID)
     const isObservable = unit.spec.readinessProbe !== undefined || (hasProcess && !runsPreviousVersion(unit))
     if (limits === undefined || answer.refused !== undefined || !isObservable) return answer
-    const refused = await waitUntilUp(session, unit, answer, limits)
-    return refused === undefined ? answer : { ...answer, refused }
+    return await waitUntilUp(session, unit, answer, limits)
   } catch (error) {
     return { refused: describeFailure(error) }
   }
@@ -94,13 +93,14 @@ function runsPreviousVersion({ status }: Readonly<Unit>): boolean {
   return status?.systemd?.activeState === 'active' && findCondition(status.conditions, ACTIVE)?.status === 'False'
 }
 
-/** Returns the cause unless the new process becomes available and stays so. `previous` is the unit before the restart. */
+/** Refuses the answer unless the new process becomes available and stays so. `previous` is the unit before the restart. */
 async function waitUntilUp(
   session: Session,
   previous: Readonly<Unit>,
-  { before }: ActionResponse,
+  answer: ActionResponse,
   { timeoutMs, stableMs }: RestartLimits,
-): Promise<string | undefined> {
+): Promise<ActionResponse> {
+  const { before, after } = answer
   const { name, resourceVersion } = previous.metadata
   const hasProbe = previous.spec.readinessProbe !== undefined
   const goal: StartupGoal = { condition: 'healthy', replicas: 1, periodMs: stableMs, mustObserve: true }
@@ -125,10 +125,17 @@ async function waitUntilUp(
     untilMs: deadlineAfter(timeoutMs),
     isFinal: (state) => state.cause !== undefined,
   })
-  if (cause !== undefined || startup.state === 'met') return cause
-  if (startup.memory.hasRelapsed) return 'it did not stay up before the timeout'
-  const probeResult = findCondition(unit.status?.conditions, READY)?.message ?? 'no result'
-  return hasProbe ? `timed out waiting for its readiness probe: ${probeResult}` : 'timed out waiting for its status'
+  if (cause !== undefined || startup.state !== 'met')
+    return { ...answer, refused: cause ?? describeTimeout(unit, startup) }
+  // The process may have completed since the agent responded.
+  const { activeState, subState } = unit.status?.systemd ?? {}
+  return after && activeState && subState ? { ...answer, after: { ...after, activeState, subState } } : answer
+}
+
+function describeTimeout({ spec, status }: Readonly<Unit>, { memory }: Startup): string {
+  if (memory.hasRelapsed) return 'it did not stay up before the timeout'
+  if (spec.readinessProbe === undefined) return 'timed out waiting for its status'
+  return `timed out waiting for its readiness probe: ${findCondition(status?.conditions, READY)?.message ?? 'no result'}`
 }
 
 /** Empty if the unit runs or completed successfully. Older agents do not report why a unit stopped. */

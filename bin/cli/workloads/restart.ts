@@ -19,7 +19,7 @@ import {
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import { isCountedAsActive } from '../../../lib/domain/workloads/replacement.ts'
 import { STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
-import { follow } from '../client/follow.ts'
+import { deadlineAfter, follow } from '../client/follow.ts'
 import { callRoute, patchObject, type Route, readObject } from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import { formatReference, parseReference, type Reference, resolveKindWord } from '../client/reference.ts'
@@ -27,7 +27,7 @@ import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { cancelRestart, restartUnit } from '../units/restart.ts'
 import { readPods } from './members.ts'
-import { continuationOfRollout, deadlineAfter, printFailure, type WaitOptions, waitUntilHealthy } from './wait.ts'
+import { continuationOfRollout, printFailure, type WaitOptions, waitUntilHealthy } from './wait.ts'
 
 interface RestartOptions {
   readonly namespace?: string

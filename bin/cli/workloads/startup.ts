@@ -80,8 +80,8 @@ export function trackObjectStartup(client: Client, reference: Reference): Object
   let complete: Completion = (run) => run
   let rereadMs = 0
   return async (runs, goal, isBlocked) => {
-    const hasPeriod = goal.periodMs !== 0 && !isBlocked && runs.some(({ state }) => state === 'available')
-    const isDue = hasPeriod && performance.now() >= rereadMs
+    const isInPeriod = judgeStartup(runs, goal, { nowMs: 0, isBlocked }).state === 'stabilizing'
+    const isDue = isInPeriod && performance.now() >= rereadMs
     if (isDue) complete = await readCompletion(client, reference)
     const startup = judge(runs.map(complete), goal, isBlocked)
     if (isDue) rereadMs = performance.now() + Math.max(startup.remainingMs - MAX_REPORT_AGE_MS, MAX_REPORT_AGE_MS)

@@ -90,11 +90,6 @@ const FINAL_REASONS = new Set([
 const STALL_REASONS = new Set(['CrashLoop', 'MachineNotReady', 'StateMissing'])
 const UNAVAILABLE = new Set(['Forbidden', 'NotFound'])
 
-/** As in kubectl, a timeout of 0 means no limit. */
-export function deadlineAfter(timeoutMs: number): number {
-  return timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
-}
-
 export function continuationOfRollout(reference: Reference): OperationCommands {
   return { follow: `flotilla status ${formatReference(reference)}` }
 }

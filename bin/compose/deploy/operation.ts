@@ -2,11 +2,11 @@
 
 import { NAMESPACES } from '../../../lib/client/resources.ts'
 import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
+import { deadlineAfter } from '../../cli/client/follow.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { type ApplyCommandOptions, isDryRun } from '../../cli/objects/apply.ts'
 import { runTransaction } from '../../cli/objects/atomic/apply-and-wait.ts'
 import { applyAll, type Transaction } from '../../cli/objects/atomic/transaction.ts'
-import { deadlineAfter } from '../../cli/workloads/wait.ts'
 import { ProjectLock } from '../lock.ts'
 import type { ComposeOptions } from '../options.ts'
 import { createReporter, type Reporter } from '../report.ts'

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { startCommand } from '../../support/clients/cli.ts'
 import { registerSimulatedMachine, renewLease } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -101,6 +102,24 @@ test('a pod on a machine that has missed a heartbeat does not count as up', asyn
   } finally {
     await flotilla('delete pod/silent machine/silent')
   }
+})
+
+test('restart, undo and delete say after Ctrl-C that the operation continues', async () => {
+  const interrupt = async (line: string, progress: RegExp) => {
+    const command = startCommand(line.split(' '), fleet)
+    await command.waitForOutput(progress)
+    return (await command.interrupt()).stderr
+  }
+  const release = (image: string) => workload('Deployment', 'stopped', {}, { containers: [{ name: 'c', image }] })
+  await apply(0, '--wait --min-ready 0', release('a'))
+  await apply(0, '--wait --min-ready 0', release('b'))
+  const continues = /interrupted: the rollout continues\n.*flotilla status deployment\/default\/stopped/
+  assert.match(await interrupt('undo deployment/stopped --wait', /to confirm/), continues)
+  assert.match(await interrupt('restart deployment/stopped', /to confirm/), continues)
+  await flotilla('delete deployment/stopped')
+
+  await apply(0, '', { ...config('held', {}), metadata: { name: 'held', finalizers: ['example.com/hold'] } })
+  assert.match(await interrupt('delete configmap/held', /"held" deleted/), 'interrupted: the deletion continues')
 })
 
 test('objects that were already unhealthy, or that another client breaks, do not fail the apply', async () => {

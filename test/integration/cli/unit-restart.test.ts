@@ -139,4 +139,13 @@ test('the restart of a single unit fails if its probe does not pass again', asyn
   assert.match(stderr, 'timed out waiting for its readiness probe')
 })
 
+test('the restart of a unit that completes during the wait prints its last state', async () => {
+  const brief = join(tempDir(), 'brief')
+  await apply(0, '--wait --min-ready 0', unit('completing', `test -e ${brief} && exec sleep 2; ${SLEEP}`))
+  writeFileSync(brief, '')
+  const { code, stdout, stderr } = await flotilla('restart completing')
+  assert.is(code, 0, stderr)
+  assert.match(stdout, 'completing.service restarted on m1: inactive (dead)')
+})
+
 test.run()
