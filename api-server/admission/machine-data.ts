@@ -66,7 +66,8 @@ function describeDrain(machine: Readonly<Machine>, listVisible: ListVisible, reg
     ? findMovableData(name, listStored(registry, PersistentVolume), listStored(registry, Unit), remove)
     : undefined
   const { warnings: data, staying } = describeStayingData(name, listVisible, registry, moving)
-  if (!remove) data.push(...describePinnedPods(name, staying))
+  const pinsPods = staying.some(({ copy, isCurrent }) => isCurrent && copy.spec.owner.kind !== 'Unit')
+  if (pinsPods && !remove) data.push(describePinnedPods(name))
   if (data.length > 0 && !moveVolumes) data.push(...suggestMove(machine))
   const images = describeSoleImages(machine, listVisible, registry)
   if (images === undefined) return data

@@ -104,20 +104,18 @@ export function describeSoleCopies(machine: string, sole: readonly SoleCopy[], s
 export function describePinnedData(machine: string, copies: readonly Copy[]): string[] {
   const current = findSoleDataCopies(machine, copies).filter(({ isCurrent }) => isCurrent)
   const units = current.filter(({ copy }) => copy.spec.owner.kind === 'Unit')
+  const claims = current.filter(({ copy }) => copy.spec.owner.kind !== 'Unit')
   const sentences: string[] = []
   if (units.length > 0)
     sentences.push(
       `${machine} stores ${listOwners(units)}; such units stay with their state, and do not start on another machine`,
     )
-  return [...sentences, ...describePinnedPods(machine, current)]
+  if (claims.length > 0) sentences.push(`${machine} stores ${listOwners(claims)}; ${describePinnedPods(machine)}`)
+  return sentences
 }
 
-export function describePinnedPods(machine: string, sole: readonly SoleCopy[]): string[] {
-  const claims = sole.filter(({ copy, isCurrent }) => isCurrent && copy.spec.owner.kind !== 'Unit')
-  if (claims.length === 0) return []
-  return [
-    `${machine} stores ${listOwners(claims)}; an evicted pod that needs this data stays down until you uncordon ${machine}`,
-  ]
+export function describePinnedPods(machine: string): string {
+  return `an evicted pod that needs this data stays down until you uncordon ${machine}`
 }
 
 function listOwners(copies: readonly SoleCopy[]): string {

@@ -122,7 +122,7 @@ test('a cordon warns of the data that a drain would leave or wait for, also on a
   await patch(`${API}/namespaces/default/datacopies/${claim.metadata.name}/status`, { status: claim.status })
   assert.match(await cordon(), /claim default.data; an evicted pod/)
   const drain = { spec: { unschedulable: true, taints: withDrain({}) } }
-  assert.match(await patch('/api/v1/nodes/m4?dryRun=All', drain), /claim default.data; an evicted pod .* stays down/)
+  assert.match(await patch('/api/v1/nodes/m4?dryRun=All', drain), /claim default.data.*an evicted pod .* stays down/)
 })
 
 test('a cordon warns of the files of a stopped Compose service, but not of a deleted one', async () => {
