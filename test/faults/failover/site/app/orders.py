@@ -33,7 +33,7 @@ class Handler(BaseHTTPRequestHandler):
         self.query("INSERT INTO orders VALUES (%s)", int(self.path.split("/")[-1]))
 
     def do_GET(self):
-        if self.path == "/orders":
+        if self.path.startswith("/orders"):
             self.query("SELECT id FROM orders")
         else:
             self.respond(200, "a page that needs no database")
