@@ -1,8 +1,8 @@
 /** Decides whether the files of `apply` and `delete` are manifests or a Compose project, and loads the code for them. */
 import { dirname, resolve } from 'node:path'
 import type { Manifest, ManifestError } from '../../lib/domain/manifests/manifest-text.ts'
+import { type ApplyCommandOptions, apply, checkOptions, NEEDS_WAIT } from '../../lib/domain/operations/apply/apply.ts'
 import type { Session } from '../cli/client/session.ts'
-import { type ApplyCommandOptions, apply, checkOptions, NEEDS_WAIT } from '../cli/objects/apply.ts'
 import type { DeleteOptions } from '../cli/objects/delete.ts'
 import { ComposeFileError, readManifests, STANDARD_INPUT } from '../cli/objects/manifests.ts'
 import type { ComposeOptions } from '../compose/options.ts'
@@ -22,7 +22,7 @@ export async function applyFiles(session: Session, options: ApplyCommandOptions 
   if (items.length === 0) throw new Error('no objects to apply')
   if (items.some(isManifest)) refuseComposeOptions(options)
   if (options.atomic || options.wait) {
-    await (await import('../cli/objects/atomic/apply-and-wait.ts')).applyAndWait(session, items, options)
+    await (await import('../cli/objects/apply-and-wait.ts')).deployManifests(session, items, options)
     return 0
   }
   if (options.timeout !== undefined && items.some(isManifest)) throw new Error(NEEDS_WAIT)

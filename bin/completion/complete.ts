@@ -18,9 +18,9 @@ import {
   UPDATE_POLICIES,
   WORKLOAD_TYPES,
 } from '../../lib/client/resources.ts'
+import { listObjects } from '../../lib/domain/operations/client/objects.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { type Api, openApi } from '../cli/client/api.ts'
-import { listObjects } from '../cli/client/objects.ts'
 import type { Io } from '../cli/terminal/io.ts'
 import { describeProgram } from './scripts.ts'
 import { findArgument, readChoice, readLine, type TypedLine, valuesOf } from './typed-line.ts'

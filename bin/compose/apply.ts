@@ -2,8 +2,8 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { namespaceName } from '../../lib/domain/compose/names.ts'
+import { isDryRun } from '../../lib/domain/operations/apply/apply.ts'
 import type { Session } from '../cli/client/session.ts'
-import { isDryRun } from '../cli/objects/apply.ts'
 import { executePlan, type ReviewedPlan } from './deploy/execute.ts'
 import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
 import { prepareProject } from './deploy/prepare.ts'

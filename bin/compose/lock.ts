@@ -7,12 +7,18 @@ import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import { isPermissionDenied } from '../../lib/client/message-compat.ts'
 import { LEASES, NAMESPACES } from '../../lib/client/resources.ts'
 import { namespaceName } from '../../lib/domain/compose/names.ts'
+import { follow } from '../../lib/domain/operations/client/follow.ts'
+import {
+  createObject,
+  type Draft,
+  deleteObject,
+  patchObject,
+  readObjectIfExists,
+} from '../../lib/domain/operations/client/objects.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { printable } from '../../lib/util/printable.ts'
 import type { Api } from '../cli/client/api.ts'
-import { follow } from '../cli/client/follow.ts'
-import { createObject, type Draft, deleteObject, patchObject, readObjectIfExists } from '../cli/client/objects.ts'
 import type { Session } from '../cli/client/session.ts'
-import { printable } from '../cli/terminal/output.ts'
 import { ProjectError } from './error.ts'
 import { createReporter, type Reporter } from './report.ts'
 

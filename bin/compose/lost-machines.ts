@@ -1,8 +1,8 @@
 /** Explains the containers that no command can reach or stop, because their machine is lost. Pure. */
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { suggestRecovery } from '../../lib/domain/operations/client/lost-machine.ts'
 import { mayFailOver } from '../../lib/domain/workloads/compose-failover.ts'
-import { suggestRecovery } from '../cli/client/lost-machine.ts'
 import { serviceName } from './deploy/state.ts'
 import { listContainers, type ServiceContainer } from './service-state.ts'
 

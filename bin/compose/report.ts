@@ -1,8 +1,8 @@
 /** Prints the output of the Compose commands: results to standard output, and everything else to standard error. */
 import type { ApiObject } from '../../crds/kind/kind.ts'
+import { type OutputOption, printObjects, printOutcome } from '../../lib/domain/operations/apply/apply.ts'
+import type { ObjectOutcome } from '../../lib/domain/operations/client/wording.ts'
 import type { Session } from '../cli/client/session.ts'
-import type { ObjectOutcome } from '../cli/client/wording.ts'
-import { type OutputOption, printObjects, printOutcome } from '../cli/objects/apply.ts'
 import { step } from '../cli/terminal/progress.ts'
 
 export interface Reporter {

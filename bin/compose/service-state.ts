@@ -6,6 +6,7 @@ import { controllerOf } from '../../crds/kind/owners.ts'
 import type { Job, Pod } from '../../crds/kubernetes/index.ts'
 import { SERVICE_LABEL } from '../../lib/domain/compose/names.ts'
 import { specOf } from '../../lib/domain/history/content.ts'
+import { resultOf } from '../../lib/domain/operations/rollout/targets.ts'
 import { findDisruptionTarget } from '../../lib/domain/workloads/disruption-target.ts'
 import {
   hasExitedByItself,
@@ -16,8 +17,7 @@ import {
   toReplicaExit,
 } from '../../lib/domain/workloads/exits.ts'
 import { isActive, isOnLostMachine, isTerminal } from '../../lib/domain/workloads/pod-state.ts'
-import { resultOf } from '../cli/objects/atomic/targets.ts'
-import { printable } from '../cli/terminal/output.ts'
+import { printable } from '../../lib/util/printable.ts'
 
 export interface ServiceContainer {
   /** A task that a rollback or revert has restored without running it. */

@@ -2,9 +2,9 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isApiError } from '../../lib/client/api-error.ts'
 import { UPDATE_POLICIES } from '../../lib/client/resources.ts'
+import { callRoute, createObject, listObjects, type Route } from '../../lib/domain/operations/client/objects.ts'
 import type { DaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
 import type { Api } from '../cli/client/api.ts'
-import { callRoute, createObject, listObjects, type Route } from '../cli/client/objects.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 
 const NETWORK_KEY = '/v2/keys/coreos.com/network/config'

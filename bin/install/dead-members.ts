@@ -4,12 +4,12 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { readMemberFile } from '../../api-server/managed-etcd/member.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { MACHINES } from '../../lib/client/resources.ts'
+import { listObjects } from '../../lib/domain/operations/client/objects.ts'
 import type { MemberReport } from '../../lib/domain/server-api/control-plane.ts'
 import { readMembers } from '../../lib/domain/server-api/member-requests.ts'
 import { findHostMachines, isVoter, listMemberHosts } from '../../lib/domain/server-api/membership.ts'
 import { DATA_DIR } from '../../lib/os/installation.ts'
 import { openApi } from '../cli/client/api.ts'
-import { listObjects } from '../cli/client/objects.ts'
 
 interface JoinTarget {
   readonly readMembers: () => Promise<readonly MemberReport[]>

@@ -1,8 +1,9 @@
 /** Gives a host that joins the lease of its fleet. */
+
+import { readFleetInfo } from '../../lib/domain/operations/client/fleet-info.ts'
 import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { openPinnedApi } from '../cli/client/api.ts'
-import { readFleetInfo } from '../cli/client/fleet-info.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 import { savedSetting } from './backups.ts'
 

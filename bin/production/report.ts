@@ -1,9 +1,10 @@
 /** `flotilla status --production`. */
 import { groupBy } from '../../lib/util/group-by.ts'
+import { printable } from '../../lib/util/printable.ts'
 import type { Session } from '../cli/client/session.ts'
 import { checkFormat } from '../cli/status/assessment-text.ts'
 import type { ProductionOptions } from '../cli/status/commands.ts'
-import { type Paint, printable } from '../cli/terminal/output.ts'
+import type { Paint } from '../cli/terminal/output.ts'
 import { ITEMS, type ItemResult, judgeChecklist, listNeededFacts, parseSkips, worstState } from './checklist.ts'
 import type { Finding } from './item.ts'
 import { observe } from './observe.ts'

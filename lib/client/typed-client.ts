@@ -1,6 +1,6 @@
 /**
  * The controllers' client on a command's connection, for code that both run. Commands themselves use
- * bin/cli/client/objects.ts, which does not load the schemas of the kinds.
+ * lib/domain/operations/client/objects.ts, which does not load the schemas of the kinds.
  */
 import { createObjectClient, type ObjectClient } from './client.ts'
 import type { Requests } from './transport.ts'

@@ -20,9 +20,14 @@ import {
   readCaRotation,
   usesNewCa,
 } from '../../../lib/domain/access/ca-rotation.ts'
-import { hasFeature } from '../client/fleet-info.ts'
-import { follow } from '../client/follow.ts'
-import { createObject, listObjects, readObjectIfExists, updateObject } from '../client/objects.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { follow } from '../../../lib/domain/operations/client/follow.ts'
+import {
+  createObject,
+  listObjects,
+  readObjectIfExists,
+  updateObject,
+} from '../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'

@@ -4,8 +4,8 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import { type CaRotation, hasReachedStage } from '../../../lib/domain/access/ca-rotation.ts'
 import { readMembers } from '../../../lib/domain/server-api/member-requests.ts'
 import { isVoter } from '../../../lib/domain/server-api/membership.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 
 export interface RotationServer {
   readonly name: string

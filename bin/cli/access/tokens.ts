@@ -21,10 +21,10 @@ import {
   tokenSecretName,
 } from '../../../lib/domain/access/bootstrap-token.ts'
 import { formatJoinCommand, formatJoinUrl } from '../../../lib/domain/join/credentials.ts'
+import { callRoute, createObject, deleteObject, listObjects } from '../../../lib/domain/operations/client/objects.ts'
+import { type Permission, requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
+import { ETCD_MEMBERS } from '../../../lib/domain/operations/client/routes.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
-import { callRoute, createObject, deleteObject, listObjects } from '../client/objects.ts'
-import { type Permission, requirePermissions } from '../client/permissions.ts'
-import { ETCD_MEMBERS } from '../client/routes.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'

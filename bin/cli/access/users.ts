@@ -13,12 +13,17 @@ import {
   ROLE_BINDINGS,
 } from '../../../lib/client/resources.ts'
 import { isUserName, userBindingName } from '../../../lib/domain/access/user-token.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { createObject, deleteObject, listObjects, readObject } from '../../../lib/domain/operations/client/objects.ts'
+import {
+  type Permission,
+  permissionFor,
+  readOwnIdentity,
+  requirePermissions,
+} from '../../../lib/domain/operations/client/permissions.ts'
 import { RBAC_GROUP } from '../../../lib/domain/rbac/policy.ts'
 import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
-import { hasFeature } from '../client/fleet-info.ts'
-import { createObject, deleteObject, listObjects, readObject } from '../client/objects.ts'
-import { type Permission, permissionFor, readOwnIdentity, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'

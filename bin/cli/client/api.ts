@@ -2,37 +2,26 @@
 
 import type WebSocket from 'ws'
 import { childController } from '../../../lib/async/abort.ts'
-import {
-  ApiError,
-  type Cause,
-  explainUnreachable,
-  isAuthenticationFailure,
-  isConnectFailure,
-} from '../../../lib/client/api-error.ts'
+import { ApiError, isAuthenticationFailure, isConnectFailure } from '../../../lib/client/api-error.ts'
 import type { ClientConfig } from '../../../lib/client/client-config.ts'
 import { Failover, type FailoverCall, type FailoverOptions, FleetMismatchError } from '../../../lib/client/failover.ts'
-import { hasUnauthorizedCause } from '../../../lib/client/message-compat.ts'
 import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import type { ServerAddress } from '../../../lib/client/server-list.ts'
-import type { RequestOptions, Requests, Transport } from '../../../lib/client/transport.ts'
-import { openSocket, type Sockets } from '../../../lib/client/websocket.ts'
+import type { RequestOptions } from '../../../lib/client/transport.ts'
+import { openSocket } from '../../../lib/client/websocket.ts'
 import { DIAGNOSIS_PATH } from '../../../lib/domain/diagnosis/report.ts'
-import { isInstalled } from '../../../lib/os/installation.ts'
+import { UnreachableError } from '../../../lib/domain/operations/client/failure.ts'
+import type { UserApi } from '../../../lib/domain/operations/client/session.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
-import { errorMessage } from '../../../lib/util/errors.ts'
-import { CommandFailure } from '../terminal/failure.ts'
 import { type KubeconfigChoice, kubeconfigPaths, ownServerAddresses, readCaBundle } from './kubeconfig.ts'
 import { mergeKubeconfigs, readKubeconfigFile } from './kubeconfig-files.ts'
 import { loadManagedKubeconfig } from './managed-kubeconfig.ts'
 
 export { lineBatches } from '../../../lib/encoding/lines.ts'
 
-/** Calls reject with `ApiError`, `UnreachableError` or the signal's reason. */
-export interface Api extends Requests, Sockets, Pick<Transport, 'stream'> {
+export interface Api extends UserApi {
   /** The URL of the server in use. */
   readonly server: string
-  /** The value of `--namespace`, or else the namespace of the kubeconfig's context. */
-  readonly namespace: string
   /** In PEM format; undefined if the kubeconfig has none. */
   readonly caCertificate: string | undefined
   /** Fails over if necessary, and updates the kubeconfig. Undefined if the server is too old to list the others. */
@@ -160,39 +149,4 @@ async function* catchStreamError<T>(body: AsyncIterable<T>, fail: (error: unknow
   } catch (error) {
     fail(error)
   }
-}
-
-/** The server is down, has no route, or is not the one that the kubeconfig trusts. */
-export class UnreachableError extends Error {
-  constructor(server: string, cause: unknown, detail = '') {
-    const isLocalFleet = /^https?:\/\/(?:127\.|localhost|\[::1\])/.test(server) && !isInstalled()
-    super(explainUnreachable(server, cause, isLocalFleet ? 'Is "flotilla up" running?' : undefined) + detail, { cause })
-    this.name = 'UnreachableError'
-  }
-}
-
-interface StatusLike {
-  readonly details?: { readonly name?: string; readonly kind?: string; readonly causes?: readonly Cause[] }
-}
-
-/** Formats an error for a terminal, in kubectl's format if it came from the server. */
-export function describeFailure(error: unknown): string {
-  if (error instanceof CommandFailure) return error.messages.join('\n')
-  if (error instanceof ApiError) return describeRefusal(error)
-  if (error instanceof UnreachableError) return error.message
-  return `error: ${errorMessage(error)}`
-}
-
-function describeRefusal(error: ApiError): string {
-  if (error.code === 401 && hasUnauthorizedCause(error))
-    return `error: the server rejected this kubeconfig: ${error.message}`
-  if (error.code === 401)
-    return 'error: the server rejected this kubeconfig (Unauthorized); use the one in its data directory'
-  const { details } = (error.status ?? {}) as StatusLike
-  const causes = details?.causes ?? []
-  if (error.reason === 'Invalid' && details?.kind && causes.length > 0) {
-    const lines = causes.map(({ field, message }) => `* ${field ? `${field}: ` : ''}${message ?? ''}`)
-    return [`The ${details.kind} "${details.name ?? ''}" is invalid:`, ...lines].join('\n')
-  }
-  return `Error from server${error.reason ? ` (${error.reason})` : ''}: ${error.message}`
 }

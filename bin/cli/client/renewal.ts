@@ -4,10 +4,10 @@ import type { KubeConfig } from '@kubernetes/client-node'
 import { RENEWAL_PATH, type RenewedCertificate } from '../../../lib/client/client-config.ts'
 import type { KubeconfigFile } from '../../../lib/client/kubeconfig-file.ts'
 import type { ServerConnection } from '../../../lib/client/server-connection.ts'
+import { callRoute, type Route } from '../../../lib/domain/operations/client/objects.ts'
 import { parseCertificates } from '../../../lib/pki/certificates.ts'
 import { isFleetCa, readCaBundle } from './kubeconfig.ts'
 import { editFile, isEditable, readKubeconfigFile } from './kubeconfig-files.ts'
-import { callRoute, type Route } from './objects.ts'
 
 const RENEWAL: Route<RenewedCertificate> = { method: 'POST', path: RENEWAL_PATH }
 const RENEWAL_TIMEOUT_MS = 10_000

@@ -2,20 +2,19 @@
 
 import { setMaxListeners } from 'node:events'
 import type { Command } from 'commander'
-import { CommandFailure } from '../terminal/failure.ts'
+import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
+import type { ApiSession } from '../../../lib/domain/operations/client/session.ts'
 import { INTERRUPTED_EXIT_CODE, type Io } from '../terminal/io.ts'
 import { createOutput, type Output } from '../terminal/output.ts'
 import type { Api } from './api.ts'
 import type { KubeconfigChoice } from './kubeconfig.ts'
-import type { Wording } from './wording.ts'
 
-export interface Session {
+export interface Session extends ApiSession {
   readonly io: Io
   readonly out: Output
   readonly api: Api
   /** Aborts on Ctrl-C, or when standard output is closed. */
   readonly signal: AbortSignal
-  readonly wording?: Wording
 }
 
 /** Resolves to the exit code; undefined means 0. */
@@ -78,7 +77,7 @@ async function exitCodeOf(error: unknown, out: Output, interrupted: AbortSignal)
   }
   if (out.isBroken) return 0
   if (interrupted.aborted) return INTERRUPTED_EXIT_CODE
-  const { describeFailure } = await import('./api.ts')
+  const { describeFailure } = await import('../../../lib/domain/operations/client/failure.ts')
   out.note(describeFailure(error))
   return 1
 }
@@ -101,7 +100,7 @@ export async function runLocalCommand(io: Io, work: (context: CommandContext) =>
   } catch (error) {
     io.setExitCode(signal.aborted ? INTERRUPTED_EXIT_CODE : 1)
     if (!signal.aborted) {
-      const { describeFailure } = await import('./api.ts')
+      const { describeFailure } = await import('../../../lib/domain/operations/client/failure.ts')
       out.note(describeFailure(error))
     }
   } finally {

@@ -1,9 +1,15 @@
 /** Reads objects as the tables that the server formats. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { collectionPath, objectPath, type ResourceType } from '../../../lib/client/resources.ts'
+import {
+  type CallOptions,
+  callRoute,
+  type ListResponse,
+  type Route,
+  type Selection,
+} from '../../../lib/domain/operations/client/objects.ts'
 import type { Row, Table } from '../terminal/table.ts'
 import type { Api } from './api.ts'
-import { type CallOptions, callRoute, type ListResponse, type Route, type Selection } from './objects.ts'
 
 export interface VersionedTable extends Table {
   readonly resourceVersion: string

@@ -3,6 +3,8 @@
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
 import { describeServerOutage } from '../../../lib/domain/diagnosis/server-outage.ts'
+import { callRoute, listObjects, type Route } from '../../../lib/domain/operations/client/objects.ts'
+import { ETCD_MEMBERS } from '../../../lib/domain/operations/client/routes.ts'
 import {
   CONTROL_PLANE_PATH,
   type Condition,
@@ -11,13 +13,11 @@ import {
 } from '../../../lib/domain/server-api/control-plane.ts'
 import { findHostMachines } from '../../../lib/domain/server-api/membership.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
-import { callRoute, listObjects, type Route } from '../client/objects.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import { awaitFailoverFromRemovedServer } from '../client/removed-server.ts'
-import { ETCD_MEMBERS } from '../client/routes.ts'
 import type { Session } from '../client/session.ts'
 import { checkFormat } from '../status/assessment-text.ts'
 import { formatCondition } from '../terminal/condition.ts'
-import { printable } from '../terminal/output.ts'
 import { tablePrinter } from '../terminal/table.ts'
 
 export interface ClusterOptions {

@@ -1,8 +1,8 @@
 /** `flotilla secrets`: status and rotation of the keys that encrypt Secrets at rest. */
 
+import { follow } from '../../../lib/domain/operations/client/follow.ts'
+import { callRoute, type Route } from '../../../lib/domain/operations/client/objects.ts'
 import { SECRET_KEYS_PATH, type SecretsReport } from '../../../lib/domain/server-api/secret-keys.ts'
-import { follow } from '../client/follow.ts'
-import { callRoute, type Route } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 

@@ -3,9 +3,9 @@
 import { FLEET_V1_USER, MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { CLUSTER_ROLE_BINDINGS } from '../../../lib/client/resources.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { createObject, deleteObject } from '../../../lib/domain/operations/client/objects.ts'
 import { FLEET_SOCKET_REFUSAL, FLEET_SOCKET_WARNING } from '../../../lib/domain/server-api/legacy-access.ts'
-import { hasFeature } from '../client/fleet-info.ts'
-import { createObject, deleteObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { isDenialStored } from './legacy-clients.ts'
 

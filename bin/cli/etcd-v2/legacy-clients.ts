@@ -3,9 +3,9 @@
 import { LEGACY_CLIENTS_ANNOTATION } from '../../../crds/keys/access.ts'
 import { NAMESPACES } from '../../../lib/client/resources.ts'
 import { areLegacyClientsDenied, SETTINGS_NAMESPACE } from '../../../lib/domain/access/fleet-settings.ts'
+import { hasFeature, requireSupportedServer } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { patchObject, readObject } from '../../../lib/domain/operations/client/objects.ts'
 import { LEGACY_CLIENTS_WARNING } from '../../../lib/domain/server-api/legacy-access.ts'
-import { hasFeature, requireSupportedServer } from '../client/fleet-info.ts'
-import { patchObject, readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 

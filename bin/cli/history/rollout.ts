@@ -2,14 +2,18 @@
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { UndoResult } from '../../../lib/client/history.ts'
 import { DAEMON_SETS, DEPLOYMENTS, PODS, STATEFUL_SETS, UNITS } from '../../../lib/client/resources.ts'
+import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
+import { deadlineAfter, follow } from '../../../lib/domain/operations/client/follow.ts'
+import { formatReference, type Reference } from '../../../lib/domain/operations/client/reference.ts'
+import { hasPods, isSameType, readPods } from '../../../lib/domain/operations/workloads/members.ts'
+import {
+  continuationOfRollout,
+  explainFailure,
+  waitUntilHealthy,
+} from '../../../lib/domain/operations/workloads/wait.ts'
 import { isOnLostMachine, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
-import { deadlineAfter, follow } from '../client/follow.ts'
-import { formatReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
-import { CommandFailure } from '../terminal/failure.ts'
-import { hasPods, isSameType, readPods } from '../workloads/members.ts'
-import { continuationOfRollout, explainFailure, waitUntilHealthy } from '../workloads/wait.ts'
 
 export function startsRollout({ type }: Reference, { action, changes }: UndoResult): boolean {
   const hasRollouts = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, UNITS].some((each) => isSameType(each, type))

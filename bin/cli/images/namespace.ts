@@ -5,6 +5,9 @@ import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { captureOutput } from '../../../lib/client/exec.ts'
 import { attachImageSession } from '../../../lib/domain/agent-api/images.ts'
 import { LAYER_OFFER, type LayerOffer, offerLayers } from '../../../lib/domain/images/layer-offer.ts'
+import { requireFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { callRoute, type Route } from '../../../lib/domain/operations/client/objects.ts'
+import { requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
 import {
   IMAGES_SUBRESOURCE,
   type ImageOffer,
@@ -17,9 +20,6 @@ import {
   RESTRICTION_EXIT_CODE,
 } from '../../../lib/domain/server-api/namespace-images.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
-import { requireFeature } from '../client/fleet-info.ts'
-import { callRoute, type Route } from '../client/objects.ts'
-import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { fleetArchitectures } from './fleet.ts'
 import { requireBuilds } from './source.ts'

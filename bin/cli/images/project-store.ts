@@ -1,11 +1,12 @@
 /** Where the builds of a Compose project go: to its namespace, or to the whole fleet if the server is of release 0.4.0. */
+
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import {
   type ImageOffer,
   ImageRestrictionError,
   type LoadResult,
   type OfferResult,
 } from '../../../lib/domain/server-api/namespace-images.ts'
-import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import type { DockerImage } from './docker.ts'
 import { withDockerSource } from './docker-source.ts'

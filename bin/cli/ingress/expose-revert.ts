@@ -1,11 +1,11 @@
 /** Handles a failed check of `flotilla expose`: reverts the changes to a site that worked, and reports what remains. */
 
-import { describeFailure } from '../client/api.ts'
-import { deadlineAfter } from '../client/follow.ts'
+import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
+import { describeFailure } from '../../../lib/domain/operations/client/failure.ts'
+import { deadlineAfter } from '../../../lib/domain/operations/client/follow.ts'
+import type { Change } from '../../../lib/domain/operations/rollout/change.ts'
+import { createReverter } from '../../../lib/domain/operations/rollout/revert.ts'
 import type { Session } from '../client/session.ts'
-import type { Change } from '../objects/atomic/change.ts'
-import { createReverter } from '../objects/atomic/revert.ts'
-import { CommandFailure } from '../terminal/failure.ts'
 import type { NotServedError } from './expose-check.ts'
 import { hasWorsened, type Reach } from './proxy-checks.ts'
 

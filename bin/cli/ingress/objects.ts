@@ -1,8 +1,8 @@
 /** Reads the objects behind Ingresses. */
 import { INGRESS_CLASSES, INGRESSES } from '../../../lib/client/resources.ts'
 import { CLASS_NAME, type Ingress, type IngressClass } from '../../../lib/domain/ingress/class.ts'
-import { readIngressClasses } from '../client/fleet-info.ts'
-import { listObjects, readObjectIfExists } from '../client/objects.ts'
+import { readIngressClasses } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { listObjects, readObjectIfExists } from '../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 type Reader = Pick<Session, 'api' | 'signal'>

@@ -11,11 +11,11 @@ import {
   MACHINE_NOT_READY,
   MAX_TAIL,
 } from '../../../lib/domain/logs/api.ts'
+import { describeFailure } from '../../../lib/domain/operations/client/failure.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { describeFailure } from '../client/api.ts'
-import { hasFeature } from '../client/fleet-info.ts'
-import { printable } from '../terminal/output.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { JournalLine, Log, Print, Source } from './log-types.ts'
 import { toJournalLine } from './pod-log.ts'
 import { printStoredLines, type ReadContext } from './stored-lines.ts'

@@ -3,11 +3,11 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { apiVersionOf, INGRESSES, isOfType, MACHINES, objectPath, PODS, UNITS } from '../../../lib/client/resources.ts'
 import type { LogQuery } from '../../../lib/domain/logs/api.ts'
-import { callRoute, type Route } from '../client/objects.ts'
-import { formatReference, type Reference, resolveReference } from '../client/reference.ts'
-import { retryTransient } from '../client/retry.ts'
-import { followChanges } from '../client/watch.ts'
-import { holderOf } from '../units/units.ts'
+import { callRoute, type Route } from '../../../lib/domain/operations/client/objects.ts'
+import { formatReference, type Reference, resolveReference } from '../../../lib/domain/operations/client/reference.ts'
+import { retryTransient } from '../../../lib/domain/operations/client/retry.ts'
+import { followChanges } from '../../../lib/domain/operations/client/watch.ts'
+import { holderOf } from '../../../lib/domain/operations/units/units.ts'
 import {
   type Client,
   hasPods,
@@ -16,7 +16,7 @@ import {
   type Members,
   selectMembers,
   selectUnitsByLabel,
-} from '../workloads/members.ts'
+} from '../../../lib/domain/operations/workloads/members.ts'
 import type { Source } from './log-types.ts'
 import { containersOf } from './pod-log.ts'
 

@@ -1,10 +1,10 @@
 /** `flotilla journal`: prints stored lines by time, then optionally follows. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isOfType, PODS, UNITS } from '../../../lib/client/resources.ts'
-import { resolveKindWord } from '../client/reference.ts'
+import { listMembers } from '../../../lib/domain/operations/workloads/members.ts'
+import { resolveKindWord } from '../client/kind-word.ts'
 import type { Session } from '../client/session.ts'
 import { plain } from '../terminal/output.ts'
-import { listMembers } from '../workloads/members.ts'
 import { findFormerJournals } from './former-journals.ts'
 import { hasKeptLines, printHistory } from './history.ts'
 import { followLogs } from './journal-follow.ts'

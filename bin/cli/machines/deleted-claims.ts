@@ -2,11 +2,11 @@
 
 import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
 import { CLAIMS, PODS, VOLUMES } from '../../../lib/client/resources.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { warnIfForbidden } from '../../../lib/domain/operations/client/forbidden.ts'
+import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
-import { hasFeature } from '../client/fleet-info.ts'
-import { warnIfForbidden } from '../client/forbidden.ts'
-import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 /** Throws if draining the machine would erase the data of a claim. */

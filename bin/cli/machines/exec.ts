@@ -2,11 +2,12 @@
 import type WebSocket from 'ws'
 import { attach, type Captured, captureOutput, runOnMachine, sendWindowSize } from '../../../lib/client/exec.ts'
 import { MACHINES, objectPath, PODS, UNITS } from '../../../lib/client/resources.ts'
+import { resolveReference } from '../../../lib/domain/operations/client/reference.ts'
+import { isSameType } from '../../../lib/domain/operations/workloads/members.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { resolveKindWord, resolveReference } from '../client/reference.ts'
+import { resolveKindWord } from '../client/kind-word.ts'
 import type { Session } from '../client/session.ts'
 import { findExecTarget } from '../workloads/exec-target.ts'
-import { isSameType } from '../workloads/members.ts'
 
 export interface StreamOptions {
   readonly stdin?: boolean

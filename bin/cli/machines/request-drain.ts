@@ -5,7 +5,7 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
 import { activeRequest, hasFailedRequest } from '../../../lib/domain/machines/drain-request.ts'
-import { patchWithRetry } from '../client/objects.ts'
+import { patchWithRetry } from '../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 interface Intent {

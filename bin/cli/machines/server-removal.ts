@@ -6,6 +6,11 @@ import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
 import { activeRequest } from '../../../lib/domain/machines/drain-request.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { follow } from '../../../lib/domain/operations/client/follow.ts'
+import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
+import { hasPermission } from '../../../lib/domain/operations/client/permissions.ts'
+import { retryTransient } from '../../../lib/domain/operations/client/retry.ts'
 import { MEMBERS_PATH, type MemberReport } from '../../../lib/domain/server-api/control-plane.ts'
 import { deleteMember, readMembers } from '../../../lib/domain/server-api/member-requests.ts'
 import {
@@ -16,14 +21,9 @@ import {
   findHostMachines,
   isVoter,
 } from '../../../lib/domain/server-api/membership.ts'
-import { hasFeature } from '../client/fleet-info.ts'
-import { follow } from '../client/follow.ts'
-import { listObjects } from '../client/objects.ts'
-import { hasPermission } from '../client/permissions.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import { awaitFailoverFromRemovedServer } from '../client/removed-server.ts'
-import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 import { warnIfUnchecked } from '../volumes/unchecked.ts'
 
 interface Fleet {

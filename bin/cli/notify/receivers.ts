@@ -8,10 +8,10 @@ import * as receivers from '../../../crds/notification/receiver.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { RECEIVERS, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { follow } from '../../../lib/domain/operations/client/follow.ts'
+import { createObject, deleteObject, patchObject, readObject } from '../../../lib/domain/operations/client/objects.ts'
+import { type Permission, requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
 import { readCaBundle } from '../client/ca-bundle.ts'
-import { follow } from '../client/follow.ts'
-import { createObject, deleteObject, patchObject, readObject } from '../client/objects.ts'
-import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
 /** `caBundle` is the name of a file. */

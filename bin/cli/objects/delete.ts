@@ -13,14 +13,14 @@ import {
   typeOfObject,
 } from '../../../lib/client/resources.ts'
 import type { Manifest, ManifestError } from '../../../lib/domain/manifests/manifest-text.ts'
-import { describeFailure } from '../client/api.ts'
-import { deadlineAfter, follow, noteChanges, readerOf } from '../client/follow.ts'
-import { deleteObject, listObjects } from '../client/objects.ts'
-import { permissionFor, requirePermissions } from '../client/permissions.ts'
-import type { Reference } from '../client/reference.ts'
+import { findRestricted } from '../../../lib/domain/operations/apply/permissions.ts'
+import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
+import { describeFailure } from '../../../lib/domain/operations/client/failure.ts'
+import { deadlineAfter, follow, noteChanges, readerOf } from '../../../lib/domain/operations/client/follow.ts'
+import { deleteObject, listObjects } from '../../../lib/domain/operations/client/objects.ts'
+import { permissionFor, requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
+import type { Reference } from '../../../lib/domain/operations/client/reference.ts'
 import type { Session } from '../client/session.ts'
-import { CommandFailure } from '../terminal/failure.ts'
-import { findRestricted } from './permissions.ts'
 
 export interface DeleteOptions {
   readonly filename?: readonly string[]

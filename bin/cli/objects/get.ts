@@ -2,13 +2,19 @@
 
 import type { ApiObject, Metadata } from '../../../crds/kind/kind.ts'
 import { qualifiedName, type ResourceType, resolveTargets, type Target } from '../../../lib/client/resources.ts'
+import { describeFailure } from '../../../lib/domain/operations/client/failure.ts'
+import { listObjects, readObject, type Selection } from '../../../lib/domain/operations/client/objects.ts'
+import {
+  isObjectFormat,
+  type ObjectFormat,
+  renderName,
+  renderObject,
+  renderObjects,
+} from '../../../lib/domain/operations/client/render.ts'
+import { type ChangeType, followChanges } from '../../../lib/domain/operations/client/watch.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
-import { describeFailure } from '../client/api.ts'
-import { listObjects, readObject, type Selection } from '../client/objects.ts'
-import { isObjectFormat, type ObjectFormat, renderName, renderObject, renderObjects } from '../client/render.ts'
 import type { Session } from '../client/session.ts'
 import { listTable, readTable, TABLE_ACCEPT, tableOf } from '../client/tables.ts'
-import { type ChangeType, followChanges } from '../client/watch.ts'
 import { type Row, type Table, tablePrinter } from '../terminal/table.ts'
 
 export interface GetOptions extends WatchTargetOptions {

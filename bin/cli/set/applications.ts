@@ -16,12 +16,16 @@ import {
   STATEFUL_SETS,
   UNITS,
 } from '../../../lib/client/resources.ts'
+import { createObject, listObjects, patchObject, readObject } from '../../../lib/domain/operations/client/objects.ts'
+import {
+  type Permission,
+  permissionFor,
+  requirePermissions,
+} from '../../../lib/domain/operations/client/permissions.ts'
+import { formatReference, type Reference, resolveReference } from '../../../lib/domain/operations/client/reference.ts'
+import { isSameType } from '../../../lib/domain/operations/workloads/members.ts'
 import { budgetSelects } from '../../../lib/domain/workloads/disruption.ts'
-import { createObject, listObjects, patchObject, readObject } from '../client/objects.ts'
-import { type Permission, permissionFor, requirePermissions } from '../client/permissions.ts'
-import { formatReference, type Reference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
-import { isSameType } from '../workloads/members.ts'
 import {
   type Application,
   changesSpec,

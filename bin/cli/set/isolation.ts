@@ -11,9 +11,16 @@ import {
   NON_COMPOSE_PODS,
   SAME_NAMESPACE_POLICY,
 } from '../../../lib/domain/network/namespace-isolation.ts'
+import {
+  createObject,
+  type Draft,
+  deleteObject,
+  listObjects,
+  patchObject,
+  readObject,
+} from '../../../lib/domain/operations/client/objects.ts'
+import { requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
 import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
-import { createObject, type Draft, deleteObject, listObjects, patchObject, readObject } from '../client/objects.ts'
-import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
 type PolicySpec = NonNullable<Draft<NetworkPolicy>['spec']>

@@ -1,10 +1,11 @@
 /** The parts that `flotilla status OBJECT` and `flotilla why` share. */
 import type { Evidence } from '../../../lib/domain/diagnosis/evidence.ts'
 import { type Assessment, CONTROL_PLANE, type ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
-import { formatCause, formatEvidence } from '../client/diagnosis.ts'
-import { type Reference, resolveReference } from '../client/reference.ts'
+import { formatCause, formatEvidence } from '../../../lib/domain/operations/client/diagnosis.ts'
+import { type Reference, resolveReference } from '../../../lib/domain/operations/client/reference.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { Session } from '../client/session.ts'
-import { type Paint, printable } from '../terminal/output.ts'
+import type { Paint } from '../terminal/output.ts'
 
 export function checkFormat(output: string | undefined): void {
   if (output !== undefined && output !== 'json') throw new Error(`unknown output format "${output}"; use json`)

@@ -12,11 +12,12 @@ import {
   type Notice,
   type Problem,
 } from '../../../lib/domain/diagnosis/report.ts'
+import { formatCause, formatEvidence, readEvidence } from '../../../lib/domain/operations/client/diagnosis.ts'
+import { hasPermission } from '../../../lib/domain/operations/client/permissions.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { formatCause, formatEvidence, readEvidence } from '../client/diagnosis.ts'
-import { hasPermission } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
-import { type Paint, printable } from '../terminal/output.ts'
+import type { Paint } from '../terminal/output.ts'
 import type { InactivePolicy } from './inactive-policies.ts'
 import { readFleet, type ScopedReport } from './read-fleet.ts'
 

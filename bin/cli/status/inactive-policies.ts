@@ -7,8 +7,8 @@ import { Namespace } from '../../../crds/kubernetes/namespace.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ResourceType } from '../../../lib/client/resources.ts'
+import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
 import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
-import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 export interface InactivePolicy {

@@ -2,10 +2,10 @@
 
 import { NAMESPACES } from '../../../lib/client/resources.ts'
 import { type FleetReport, isStoreOutage, type Notice, type Problem } from '../../../lib/domain/diagnosis/report.ts'
-import { readFleetReport } from '../client/diagnosis.ts'
-import { warnIfForbidden } from '../client/forbidden.ts'
-import { callRoute, readObject } from '../client/objects.ts'
-import { VERSION } from '../client/routes.ts'
+import { readFleetReport } from '../../../lib/domain/operations/client/diagnosis.ts'
+import { warnIfForbidden } from '../../../lib/domain/operations/client/forbidden.ts'
+import { callRoute, readObject } from '../../../lib/domain/operations/client/objects.ts'
+import { VERSION } from '../../../lib/domain/operations/client/routes.ts'
 import type { Session } from '../client/session.ts'
 import type { InactivePolicy } from './inactive-policies.ts'
 

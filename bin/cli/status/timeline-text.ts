@@ -3,7 +3,8 @@ import { humanDuration } from '../../../crds/kind/age.ts'
 import { formatRef } from '../../../lib/domain/diagnosis/report.ts'
 import type { TimelineEntry, TimelineReport } from '../../../lib/domain/timeline/api.ts'
 import { observedIntervals, observedMs } from '../../../lib/domain/timeline/periods.ts'
-import { type Paint, printable, type Tone } from '../terminal/output.ts'
+import { printable } from '../../../lib/util/printable.ts'
+import type { Paint, Tone } from '../terminal/output.ts'
 
 interface Times {
   readonly sinceMs: number

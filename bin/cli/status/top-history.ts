@@ -14,15 +14,15 @@ import {
   UNITS,
 } from '../../../lib/client/resources.ts'
 import { formatRef } from '../../../lib/domain/diagnosis/report.ts'
+import { requireFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { callRoute, listObjects, type Route } from '../../../lib/domain/operations/client/objects.ts'
+import { parseReference } from '../../../lib/domain/operations/client/reference.ts'
+import { hasPods, readMembers } from '../../../lib/domain/operations/workloads/members.ts'
 import { USAGE_PATH, type UsageQuery, type UsageReport } from '../../../lib/domain/usage/api.ts'
 import { HOUR_MS, MINUTE_MS } from '../../../lib/domain/usage/points.ts'
 import { ownerChain } from '../../../lib/domain/workloads/owner-chain.ts'
-import { requireFeature } from '../client/fleet-info.ts'
-import { callRoute, listObjects, type Route } from '../client/objects.ts'
-import { parseReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type PeriodFlags, parsePeriod } from '../journal/since.ts'
-import { hasPods, readMembers } from '../workloads/members.ts'
 import { formatUsageTable, formatWhen, NO_SAMPLE_MARK, summarizeUsage, type UsageSummary } from './usage-summary.ts'
 
 export interface TopOptions extends PeriodFlags {

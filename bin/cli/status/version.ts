@@ -1,12 +1,12 @@
 /** `flotilla version`. */
 import { existsSync } from 'node:fs'
+import { callRoute } from '../../../lib/domain/operations/client/objects.ts'
+import { VERSION } from '../../../lib/domain/operations/client/routes.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import { type KubeconfigChoice, locateKubeconfigs } from '../client/kubeconfig.ts'
-import { callRoute } from '../client/objects.ts'
-import { VERSION } from '../client/routes.ts'
 import { runClient, runLocalCommand, type Session } from '../client/session.ts'
 import type { Io } from '../terminal/io.ts'
 import type { OutputOptions } from '../terminal/options.ts'
-import { printable } from '../terminal/output.ts'
 
 export interface VersionOptions extends KubeconfigChoice, OutputOptions {
   readonly client?: boolean

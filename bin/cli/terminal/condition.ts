@@ -1,4 +1,5 @@
-import { type Paint, printable } from './output.ts'
+import { printable } from '../../../lib/util/printable.ts'
+import type { Paint } from './output.ts'
 
 interface Condition {
   readonly type: string

@@ -26,6 +26,12 @@ export interface Io {
   interruption(): Interruption
 }
 
+/** For work that must outlast a closed standard output, which also aborts the signal of a session. */
+export async function withInterruption<T>(io: Io, work: (interrupted: AbortSignal) => Promise<T>): Promise<T> {
+  const { signal, release } = io.interruption()
+  return await work(signal).finally(release)
+}
+
 /** The shell convention for a command terminated by SIGINT. */
 export const INTERRUPTED_EXIT_CODE = 130
 

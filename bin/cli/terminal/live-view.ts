@@ -1,8 +1,9 @@
 /** A terminal view that refreshes until `q` or Ctrl-C. The last frame stays on screen. */
+
+import { describeFailure } from '../../../lib/domain/operations/client/failure.ts'
+import { isTransientError } from '../../../lib/domain/operations/client/watch.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { describeFailure } from '../client/api.ts'
 import type { Session } from '../client/session.ts'
-import { isTransientError } from '../client/watch.ts'
 
 const REFRESH_MS = 2_000
 const CLEAR = '\u001b[2J'

@@ -1,19 +1,16 @@
 /** Command output with colors and backpressure. A closed pipe (`| head`) ends the command silently. */
 import { drained } from '../../../lib/async/drained.ts'
+import type { TextOutput } from '../../../lib/domain/operations/client/session.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { Io, OutputStream } from './io.ts'
 
-export interface Output {
+export interface Output extends TextOutput {
   readonly isTerminal: boolean
   readonly paint: Paint
   /** Waits for a slow reader. Does nothing once the pipe is closed. */
   write(text: string | Uint8Array): Promise<void>
-  line(text: string): Promise<void>
   /** Writes the result of `-o json`. */
   json(value: unknown): Promise<void>
-  /** Writes a diagnostic line to stderr. */
-  note(text: string): void
-  /** Writes a warning to stderr, unless the command has already printed the same one. */
-  warn(text: string): void
   errorBytes(bytes: Uint8Array): Promise<void>
   readonly isBroken: boolean
   /** Stops listening on the streams. */
@@ -106,10 +103,4 @@ const TONES: Readonly<Record<string, Tone>> = {
 
 export function toneOf(word: string): Tone | undefined {
   return Object.hasOwn(TONES, word) ? TONES[word] : undefined
-}
-
-/** Replaces control characters in untrusted text, so that it cannot manipulate the terminal. */
-export function printable(text: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: matching them is the purpose
-  return text.replace(/\u001b\[[0-9;]*m/g, '').replace(/[\u0000-\u0008\u000a-\u001f\u007f-\u009f]/g, '?')
 }

@@ -1,5 +1,6 @@
 /** Renders tables in kubectl's layout. */
-import { type Paint, plain, printable, type Tone, toneOf } from './output.ts'
+import { printable } from '../../../lib/util/printable.ts'
+import { type Paint, plain, type Tone, toneOf } from './output.ts'
 
 export interface ColumnDefinition {
   readonly name: string

@@ -1,9 +1,9 @@
 /** `flotilla cat`: prints stored units in the format of `systemctl cat`, without contacting machines. */
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { withNewline } from '../../../lib/domain/manifests/unit-file.ts'
+import { readUnit, unitNameOf } from '../../../lib/domain/operations/units/units.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
-import { readUnit, unitNameOf } from './units.ts'
 
 export async function cat(session: Session, words: readonly string[], { output }: OutputOptions): Promise<void> {
   const { api, out, signal } = session

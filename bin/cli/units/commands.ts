@@ -150,7 +150,9 @@ function addReload(program: Command, io: Io): void {
   )
     .argument('<unit...>', 'unit names; ".service" is optional. Sets reload one instance at a time')
     .action((units, options) =>
-      runClient(io, options, async (session) => (await import('./unit-actions.ts')).reload(session, units)),
+      runClient(io, options, async (session) =>
+        (await import('../../../lib/domain/operations/units/unit-actions.ts')).reload(session, units),
+      ),
     )
   withExamples(command, ['flotilla reload web.service'])
 }
@@ -161,7 +163,9 @@ function addKill(program: Command, io: Io): void {
     .option('-s, --signal <signal>', 'signal to send, such as SIGUSR1 or HUP', 'SIGTERM')
     .option('--kill-who <who>', 'processes to signal: main, control or all', 'all')
     .action((units, options) =>
-      runClient(io, options, async (session) => (await import('./unit-actions.ts')).kill(session, units, options)),
+      runClient(io, options, async (session) =>
+        (await import('../../../lib/domain/operations/units/unit-actions.ts')).kill(session, units, options),
+      ),
     )
   withExamples(command, ['flotilla kill -s HUP --kill-who main web.service', 'flotilla kill -s KILL web@3.service'])
 }

@@ -10,10 +10,11 @@ import { findAwaitedTrigger } from '../../../crds/unit/unit-conditions.ts'
 import { isGlobal } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { describeRestartProgress } from '../../../lib/domain/diagnosis/restart.ts'
+import { holderOf } from '../../../lib/domain/operations/units/units.ts'
 import { findUnfinishedRestart } from '../../../lib/domain/workloads/unit-restart-request.ts'
 import { isRunningUnready } from '../../../lib/domain/workloads/unit-state.ts'
-import { type Paint, printable, type Tone } from '../terminal/output.ts'
-import { holderOf } from './units.ts'
+import { printable } from '../../../lib/util/printable.ts'
+import type { Paint, Tone } from '../terminal/output.ts'
 
 export interface UnitView {
   readonly unit: Readonly<Unit>

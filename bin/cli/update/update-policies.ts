@@ -1,7 +1,7 @@
 /** Looks up UpdatePolicies. */
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { UPDATE_POLICIES } from '../../../lib/client/resources.ts'
-import { listObjects, readObject } from '../client/objects.ts'
+import { listObjects, readObject } from '../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 export type Policy = Readonly<UpdatePolicy>

@@ -2,7 +2,7 @@
 import { validateWindow } from '../../../crds/update-policy/reboot-windows.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { UPDATE_POLICIES } from '../../../lib/client/resources.ts'
-import { createObject, patchObject } from '../client/objects.ts'
+import { createObject, patchObject } from '../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 interface WindowOptions {

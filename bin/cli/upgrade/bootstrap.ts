@@ -1,6 +1,8 @@
 /** Upgrades the hosts that the controller cannot, one at a time. Only this part of the rollout needs the terminal. */
 import { randomUUID } from 'node:crypto'
 import { MACHINES, UPDATE_POLICIES } from '../../../lib/client/resources.ts'
+import { follow } from '../../../lib/domain/operations/client/follow.ts'
+import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
 import type { CheckSettings } from '../../../lib/domain/update/health-gates.ts'
 import { findReboot, REBOOT_WAIT_MS } from '../../../lib/domain/update/rebooting.ts'
 import { findDownMember, readCheckSettings } from '../../../lib/domain/upgrade/checks.ts'
@@ -8,8 +10,6 @@ import type { Attempt } from '../../../lib/domain/upgrade/facts.ts'
 import { attemptLimitMs } from '../../../lib/domain/upgrade/hosts.ts'
 import { ATTEMPT_PHASES, type HostProgress } from '../../../lib/domain/upgrade/progress.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { follow } from '../client/follow.ts'
-import { listObjects } from '../client/objects.ts'
 import { type Host, runsServer, type Target } from './plan.ts'
 import { retryFor, toHostName, type UpgradeSession } from './survey.ts'
 

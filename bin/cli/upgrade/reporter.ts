@@ -1,6 +1,7 @@
 /** Prints the progress of an upgrade. The checks, the upload and the status overlap, so each line is printed once. */
 import { describeProblem, type HostProgress } from '../../../lib/domain/upgrade/progress.ts'
-import { type Output, printable } from '../terminal/output.ts'
+import { printable } from '../../../lib/util/printable.ts'
+import type { Output } from '../terminal/output.ts'
 
 export interface Reporter {
   line(text: string): Promise<void>

@@ -2,8 +2,8 @@
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { findCopyProblems, findCurrent, isRolledBack } from '../../../lib/domain/data-copies/copies.ts'
 import { describeProblem } from '../../../lib/domain/data-copies/messages.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 import { parseSource } from './backups.ts'
 import { patchCopy, requireCopies } from './copies.ts'
 

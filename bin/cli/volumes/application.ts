@@ -8,11 +8,11 @@ import {
   type VolumeTransfer,
   wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
+import { follow } from '../../../lib/domain/operations/client/follow.ts'
+import { isTransientError } from '../../../lib/domain/operations/client/watch.ts'
 import { RELAPSE_FACTOR, STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
-import { follow } from '../client/follow.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { Session } from '../client/session.ts'
-import { isTransientError } from '../client/watch.ts'
-import { printable } from '../terminal/output.ts'
 import { transferSubject } from './transfers.ts'
 
 /** An application that was down may have a fault that no data repairs, so it does not get the whole timeout. */

@@ -28,13 +28,19 @@ import {
 } from '../../../lib/client/resources.ts'
 import { judgeBackups } from '../../../lib/domain/backups/health.ts'
 import { describeBackoff } from '../../../lib/domain/backups/pause-backoff.ts'
+import { continuationOf, follow, readerOf } from '../../../lib/domain/operations/client/follow.ts'
+import {
+  callRoute,
+  createObject,
+  listObjects,
+  type Route,
+  readObject,
+} from '../../../lib/domain/operations/client/objects.ts'
+import { parseReference } from '../../../lib/domain/operations/client/reference.ts'
 import { USER_CONTEXT_PATH, type UserContext } from '../../../lib/domain/server-api/user-context.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
-import { continuationOf, follow, readerOf } from '../client/follow.ts'
-import { callRoute, createObject, listObjects, type Route, readObject } from '../client/objects.ts'
-import { parseReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 
 export interface ListOptions {
   readonly namespace?: string

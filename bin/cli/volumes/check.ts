@@ -5,11 +5,11 @@ import { backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.
 import { durationOr } from '../../../crds/kind/duration.ts'
 import { RESTORE_TESTS } from '../../../lib/client/resources.ts'
 import { isTestFinished, requestedSource, testedSources } from '../../../lib/domain/backups/restore-test-history.ts'
-import { readMachineInfo } from '../client/fleet-info.ts'
-import { continuationOf, follow, readerOf } from '../client/follow.ts'
-import { createObject } from '../client/objects.ts'
+import { readMachineInfo } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { continuationOf, follow, readerOf } from '../../../lib/domain/operations/client/follow.ts'
+import { createObject } from '../../../lib/domain/operations/client/objects.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 import { CONTROLLER_WAIT_MS, resolveSource } from './backups.ts'
 
 interface CheckOptions {

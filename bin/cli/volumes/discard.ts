@@ -12,9 +12,9 @@ import {
   ownerKey,
 } from '../../../lib/domain/data-copies/copies.ts'
 import { mayDelete } from '../../../lib/domain/data-copies/deletion.ts'
-import { follow } from '../client/follow.ts'
+import { follow } from '../../../lib/domain/operations/client/follow.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 import { parseSource } from './backups.ts'
 import { getNamedCopy, listRecords, patchCopy, readCopies, requireCopies } from './copies.ts'
 import { discardByTransfer } from './without-records.ts'

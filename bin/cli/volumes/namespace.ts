@@ -3,11 +3,11 @@
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import type { UndoRequest } from '../../../lib/client/history.ts'
 import { NAMESPACES, TRANSFERS } from '../../../lib/client/resources.ts'
-import { callRoute, createObject, readObject } from '../client/objects.ts'
-import { requirePermissions } from '../client/permissions.ts'
-import { historyRoute, undoRoute } from '../client/routes.ts'
+import { callRoute, createObject, readObject } from '../../../lib/domain/operations/client/objects.ts'
+import { requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
+import { historyRoute, undoRoute } from '../../../lib/domain/operations/client/routes.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 
 /** Resolves with the namespace's age in milliseconds, which is infinite if the caller may not read it. */
 export async function ensureNamespace(session: Session, name: string): Promise<number> {

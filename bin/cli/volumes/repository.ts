@@ -7,6 +7,17 @@ import { REPOSITORY_NAME, REPOSITORY_SECRET } from '../../../crds/backup/backup-
 import { DEFAULT_POLICY_OFFERED } from '../../../crds/keys/backups.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { BACKUP_POLICIES, BACKUP_REPOSITORIES, SECRETS } from '../../../lib/client/resources.ts'
+import { explainOldServer } from '../../../lib/domain/operations/client/fleet-info.ts'
+import {
+  callRoute,
+  createObject,
+  listObjects,
+  patchWithRetry,
+  type Route,
+  readObject,
+  readObjectIfExists,
+} from '../../../lib/domain/operations/client/objects.ts'
+import { type Permission, requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
 import {
   KEY_PATH,
   type KeyResponse,
@@ -19,17 +30,6 @@ import {
   withScratchDirectory,
 } from '../../../lib/domain/restic/repository.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { explainOldServer } from '../client/fleet-info.ts'
-import {
-  callRoute,
-  createObject,
-  listObjects,
-  patchWithRetry,
-  type Route,
-  readObject,
-  readObjectIfExists,
-} from '../client/objects.ts'
-import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { type RepositoryFlags, readRepositoryFlags } from './credentials.ts'

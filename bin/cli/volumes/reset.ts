@@ -2,7 +2,7 @@
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { CLAIMS, UNITS } from '../../../lib/client/resources.ts'
-import { readObjectIfExists } from '../client/objects.ts'
+import { readObjectIfExists } from '../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { parseSource } from './backups.ts'
 import { requireCopies } from './copies.ts'

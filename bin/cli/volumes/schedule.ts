@@ -2,8 +2,8 @@
 
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { BACKUP_POLICIES } from '../../../lib/client/resources.ts'
-import { requireSupportedServer } from '../client/fleet-info.ts'
-import { createObject, patchObject } from '../client/objects.ts'
+import { requireSupportedServer } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { createObject, patchObject } from '../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { warnIfUnchecked } from './unchecked.ts'
 

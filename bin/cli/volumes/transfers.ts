@@ -14,11 +14,11 @@ import {
   wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
 import { TRANSFERS } from '../../../lib/client/resources.ts'
+import { continuationOf, type FollowOptions, follow, readerOf } from '../../../lib/domain/operations/client/follow.ts'
+import { createObject, listObjects } from '../../../lib/domain/operations/client/objects.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
-import { continuationOf, type FollowOptions, follow, readerOf } from '../client/follow.ts'
-import { createObject, listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 
 type Spec = VolumeTransfer['spec']
 /** The progress message of each phase. */

@@ -1,5 +1,5 @@
 /** Reports the checks that an old server prevents, so that silence is not taken for safety. */
-import { hasFeature } from '../client/fleet-info.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 
 /** `question` completes "too old to check …". */

@@ -13,10 +13,10 @@ import {
 import { describeRestoredToo, listBoundNames } from '../../../lib/domain/backups/unnamed-claims.ts'
 import { listReleasedCopies, listSwitchedWith } from '../../../lib/domain/data-copies/contemporaries.ts'
 import type { Copy } from '../../../lib/domain/data-copies/copies.ts'
+import { warnIfForbidden } from '../../../lib/domain/operations/client/forbidden.ts'
+import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
 import { type ClaimScope, findClaimGroup, findClaimUsers } from '../../../lib/domain/workloads/claim-groups.ts'
 import { listClaimsWrittenBy } from '../../../lib/domain/workloads/writable-claims.ts'
-import { warnIfForbidden } from '../client/forbidden.ts'
-import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { askToContinue } from '../terminal/confirm.ts'
 

@@ -5,8 +5,8 @@
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { affects, hasReplacedData, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { PODS, type ResourceType, TRANSFERS, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
+import { listObjects, patchObject } from '../../../lib/domain/operations/client/objects.ts'
 import { findClaimGroup } from '../../../lib/domain/workloads/claim-groups.ts'
-import { listObjects, patchObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import type { TransferRequest } from './transfers.ts'
 

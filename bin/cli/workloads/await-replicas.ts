@@ -1,9 +1,9 @@
 /** Waits for replicas that were restarted, or have moved to another machine. */
 
+import { followStartup, trackStartup } from '../../../lib/domain/operations/workloads/startup.ts'
 import { describeUnavailable, type Replica } from '../../../lib/domain/workloads/volume-replicas.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
-import { followStartup, trackStartup } from './startup.ts'
 
 interface Wait {
   readonly read: () => Promise<Replica[]>

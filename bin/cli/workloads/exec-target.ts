@@ -2,11 +2,11 @@
 
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
+import { readObject } from '../../../lib/domain/operations/client/objects.ts'
+import { formatReference, type Reference } from '../../../lib/domain/operations/client/reference.ts'
+import { type Client, isSameType, readPods } from '../../../lib/domain/operations/workloads/members.ts'
 import { isReady } from '../../../lib/domain/workloads/pod-state.ts'
 import { isCountedAsActive } from '../../../lib/domain/workloads/replacement.ts'
-import { readObject } from '../client/objects.ts'
-import { formatReference, type Reference } from '../client/reference.ts'
-import { type Client, isSameType, readPods } from './members.ts'
 
 export interface ExecTarget {
   readonly pod: Pod

@@ -3,7 +3,7 @@ import { age } from '../../../crds/kind/age.ts'
 import { healthCheckOverrides } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isReady, schedulingRefusal } from '../../../lib/domain/workloads/pod-state.ts'
-import { printable } from '../../cli/terminal/output.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import { findStartError, type ServiceContainer } from '../service-state.ts'
 
 /** Docker's defaults. The pod does not show the settings of an image's health check. */

@@ -2,7 +2,7 @@
 
 import { objectPath, PODS } from '../../../lib/client/resources.ts'
 import { hasExecSettings, toExecParameters } from '../../../lib/domain/agent-api/exec-settings.ts'
-import { suggestRecovery } from '../../cli/client/lost-machine.ts'
+import { suggestRecovery } from '../../../lib/domain/operations/client/lost-machine.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { connectStreams } from '../../cli/machines/exec.ts'
 import { ProjectError } from '../error.ts'

@@ -1,10 +1,10 @@
 /** The flags that `compose exec` and `compose run` share. */
 import { DOCKER_SESSIONS } from '../../../crds/machine/agent-features.ts'
 import type { ExecSettings } from '../../../lib/domain/agent-api/exec-settings.ts'
-import { readFleetInfo } from '../../cli/client/fleet-info.ts'
+import { readFleetInfo } from '../../../lib/domain/operations/client/fleet-info.ts'
+import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import type { StreamOptions } from '../../cli/machines/exec.ts'
 import type { Io } from '../../cli/terminal/io.ts'
-import type { Client } from '../../cli/workloads/members.ts'
 import type { ProjectFlags } from './project-name.ts'
 
 export interface ProcessOptions extends ProjectFlags, ExecSettings {

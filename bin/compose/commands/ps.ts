@@ -1,7 +1,7 @@
 /** `flotilla compose ps`. The JSON fields are those of Compose, so that its users' scripts keep working. */
 import type { Pod, Service } from '../../../crds/kubernetes/index.ts'
 import { SERVICES } from '../../../lib/client/resources.ts'
-import { listObjects } from '../../cli/client/objects.ts'
+import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { tablePrinter } from '../../cli/terminal/table.ts'
 import { podSpec, serviceName } from '../deploy/state.ts'

@@ -1,8 +1,8 @@
 /** Names services and volumes in the output that `apply` and `delete` have in common with kubectl. */
 
 import { PUBLISHED_SUFFIX } from '../../../lib/domain/compose/names.ts'
+import { formatOutcome, type ObjectOutcome, type Subject } from '../../../lib/domain/operations/client/wording.ts'
 import type { Session } from '../../cli/client/session.ts'
-import { formatOutcome, type ObjectOutcome, type Subject } from '../../cli/client/wording.ts'
 import { createReporter } from '../report.ts'
 import type { ProjectFlags } from './project-name.ts'
 

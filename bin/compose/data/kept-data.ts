@@ -8,10 +8,10 @@ import {
   formatRevertCommand,
   isDeleted,
 } from '../../../lib/domain/data-copies/copies.ts'
-import { hasFeature } from '../../cli/client/fleet-info.ts'
-import { warnIfForbidden } from '../../cli/client/forbidden.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { warnIfForbidden } from '../../../lib/domain/operations/client/forbidden.ts'
+import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
 import type { Session } from '../../cli/client/session.ts'
-import type { Listed } from '../../cli/objects/atomic/references.ts'
 import { pollCopies } from '../../cli/volumes/copies.ts'
 import { isServiceWorkload, serviceName } from '../deploy/state.ts'
 import { createReporter } from '../report.ts'

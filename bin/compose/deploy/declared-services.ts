@@ -1,7 +1,8 @@
 /** Lists the services in a project's files, including those of inactive profiles. */
+
+import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
 import { run } from '../../../lib/os/command.ts'
 import type { Session } from '../../cli/client/session.ts'
-import type { Listed } from '../../cli/objects/atomic/references.ts'
 import { ProjectError } from '../error.ts'
 import type { ComposeProject } from '../schema.ts'
 import { toServiceLabel } from './ownership.ts'

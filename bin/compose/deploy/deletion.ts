@@ -1,8 +1,8 @@
 /** Selects the objects that `delete -f` and `compose down` remove. Pure. */
 import { ONE_OFF_LABEL } from '../../../crds/keys/compose.ts'
 import { CLAIMS, JOBS, SECRETS } from '../../../lib/client/resources.ts'
+import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
-import type { Listed } from '../../cli/objects/atomic/references.ts'
 import type { ProjectOutline } from '../schema.ts'
 import { toServiceLabel } from './ownership.ts'
 import { requireServices } from './selection.ts'

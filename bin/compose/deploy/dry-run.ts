@@ -4,7 +4,7 @@ import { STAND_IN_NAMESPACE } from '../../../crds/kubernetes/compose-labels.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { isForeignRouteConflict, isPermissionDenied } from '../../../lib/client/message-compat.ts'
 import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
-import { dryRun, type Transaction } from '../../cli/objects/atomic/transaction.ts'
+import { dryRun, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
 import type { ProjectPlan } from './plan.ts'
 
 /**

@@ -1,8 +1,8 @@
 /** Finds the external secrets and configs without which the replacement of a container would wait forever. */
 import { recordAt, recordsAt } from '../../../crds/kind/record.ts'
 import { SECRETS } from '../../../lib/client/resources.ts'
-import { readObjectIfExists } from '../../cli/client/objects.ts'
-import type { Client } from '../../cli/workloads/members.ts'
+import { readObjectIfExists } from '../../../lib/domain/operations/client/objects.ts'
+import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import type { ServicePlan } from './plan.ts'
 import { isServiceWorkload, type ProjectState, podTemplate } from './state.ts'
 

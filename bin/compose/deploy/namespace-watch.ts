@@ -12,11 +12,11 @@ import {
   PODS,
   type ResourceType,
 } from '../../../lib/client/resources.ts'
+import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
+import { retryTransient } from '../../../lib/domain/operations/client/retry.ts'
+import { followChanges } from '../../../lib/domain/operations/client/watch.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { listObjects } from '../../cli/client/objects.ts'
-import { retryTransient } from '../../cli/client/retry.ts'
 import type { Session } from '../../cli/client/session.ts'
-import { followChanges } from '../../cli/client/watch.ts'
 import type { Reporter } from '../report.ts'
 
 export interface Observed {

@@ -2,11 +2,12 @@
 
 import { NAMESPACES } from '../../../lib/client/resources.ts'
 import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
-import { deadlineAfter } from '../../cli/client/follow.ts'
+import { type ApplyCommandOptions, isDryRun } from '../../../lib/domain/operations/apply/apply.ts'
+import { deadlineAfter } from '../../../lib/domain/operations/client/follow.ts'
+import { runTransaction } from '../../../lib/domain/operations/rollout/apply-and-wait.ts'
+import { applyAll, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
 import type { Session } from '../../cli/client/session.ts'
-import { type ApplyCommandOptions, isDryRun } from '../../cli/objects/apply.ts'
-import { runTransaction } from '../../cli/objects/atomic/apply-and-wait.ts'
-import { applyAll, type Transaction } from '../../cli/objects/atomic/transaction.ts'
+import { withInterruption } from '../../cli/terminal/io.ts'
 import { ProjectLock } from '../lock.ts'
 import type { ComposeOptions } from '../options.ts'
 import { createReporter, type Reporter } from '../report.ts'
@@ -19,7 +20,7 @@ export type DeployOptions = Omit<ApplyCommandOptions, 'filename'> & ComposeOptio
 export interface Operation {
   readonly projectName: string
   readonly options: DeployOptions
-  readonly transaction: Transaction
+  readonly transaction: Transaction<Session>
   readonly lock: ProjectLock
   readonly report: Reporter
 }
@@ -47,11 +48,14 @@ export async function runOperation(
   // -n names the project, whose namespace may be spelled differently.
   const { namespace: _name, ...applyOptions } = { ...options, filename: [] }
   try {
-    await runTransaction(lock.session, applyOptions, {
-      run: (transaction) => work({ projectName, options, transaction, lock, report }),
-      remedy,
-      revoked: lock.lost,
-    })
+    await withInterruption(session.io, (interrupted) =>
+      runTransaction(lock.session, applyOptions, {
+        interrupted,
+        run: (transaction) => work({ projectName, options, transaction, lock, report }),
+        remedy,
+        revoked: lock.lost,
+      }),
+    )
   } finally {
     await lock.release()
   }

@@ -2,7 +2,7 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
-import { isUnchanged, type Transaction } from '../../cli/objects/atomic/transaction.ts'
+import { isUnchanged, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
 import { ProjectError } from '../error.ts'
 import { listServicePods } from '../service-state.ts'
 import { hasCurrentTemplate } from './conditions.ts'

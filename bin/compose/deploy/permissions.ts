@@ -1,7 +1,11 @@
 /** The permissions that an apply needs after its first write, and that no dry run has proven. */
 import { ENDPOINT_SLICES, JOBS, PODS } from '../../../lib/client/resources.ts'
-import { type Permission, permissionFor, requirePermissions } from '../../cli/client/permissions.ts'
-import type { Transaction } from '../../cli/objects/atomic/transaction.ts'
+import {
+  type Permission,
+  permissionFor,
+  requirePermissions,
+} from '../../../lib/domain/operations/client/permissions.ts'
+import type { Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
 import { listDeletions, type ProjectPlan } from './plan.ts'
 
 export async function requireApplyPermissions(transaction: Transaction, plan: ProjectPlan): Promise<void> {

@@ -1,7 +1,7 @@
 /** Finds port conflicts within a project, which only its plan shows. The server checks the rest of the fleet. */
 import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import { formatBinding, listAddedBindings, listBindings, overlaps } from '../../../lib/domain/ports/bindings.ts'
-import { hasFeature } from '../../cli/client/fleet-info.ts'
 import type { Session } from '../../cli/client/session.ts'
 import type { ProjectPlan } from './plan.ts'
 

@@ -1,9 +1,9 @@
 /** Maps a project, plans its changes and runs every check, without writing to the fleet. */
 
 import { NAMESPACES } from '../../../lib/client/resources.ts'
-import { hasPermission, permissionFor } from '../../cli/client/permissions.ts'
-import type { Change } from '../../cli/objects/atomic/change.ts'
-import { isUnchanged, type Transaction } from '../../cli/objects/atomic/transaction.ts'
+import { hasPermission, permissionFor } from '../../../lib/domain/operations/client/permissions.ts'
+import type { Change } from '../../../lib/domain/operations/rollout/change.ts'
+import { isUnchanged, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
 import { checkDetachments, warnOfMovedMounts } from '../data/check.ts'
 import { readDeployedAttachments } from '../data/record.ts'
 import { warnOfTwin } from '../data/twin.ts'

@@ -6,6 +6,10 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { STAND_IN_NAMESPACE } from '../../../crds/kubernetes/compose-labels.ts'
 import { CLAIMS, PODS } from '../../../lib/client/resources.ts'
 import { type Labels, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { callRoute, type Route } from '../../../lib/domain/operations/client/objects.ts'
+import type { Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
+import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import {
   type Rollout,
   type RolloutQuery,
@@ -14,10 +18,6 @@ import {
   rolloutReviewPath,
 } from '../../../lib/domain/server-api/rollout-review.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
-import { hasFeature } from '../../cli/client/fleet-info.ts'
-import { callRoute, type Route } from '../../cli/client/objects.ts'
-import type { Transaction } from '../../cli/objects/atomic/transaction.ts'
-import type { Client } from '../../cli/workloads/members.ts'
 import { ProjectError } from '../error.ts'
 import { countReplicas, listServicePods } from '../service-state.ts'
 import { readConfigHash } from './config-hash.ts'

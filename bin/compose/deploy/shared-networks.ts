@@ -9,9 +9,9 @@ import {
 } from '../../../crds/kubernetes/shared-networks.ts'
 import { SHARED_NETWORK_NAMES } from '../../../crds/machine/agent-features.ts'
 import { NAMESPACES, SERVICES } from '../../../lib/client/resources.ts'
-import { readFleetInfo } from '../../cli/client/fleet-info.ts'
-import { listObjects } from '../../cli/client/objects.ts'
-import { hasPermission, permissionFor } from '../../cli/client/permissions.ts'
+import { readFleetInfo } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
+import { hasPermission, permissionFor } from '../../../lib/domain/operations/client/permissions.ts'
 import type { Session } from '../../cli/client/session.ts'
 import {
   admissionLabels,

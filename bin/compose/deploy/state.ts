@@ -23,9 +23,9 @@ import {
 } from '../../../lib/client/resources.ts'
 import { type Labels, namespaceName, projectLabels, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import { hasSameContent } from '../../../lib/domain/history/content.ts'
-import { listObjects, readObjectIfExists } from '../../cli/client/objects.ts'
-import type { Listed } from '../../cli/objects/atomic/references.ts'
-import type { Client } from '../../cli/workloads/members.ts'
+import { listObjects, readObjectIfExists } from '../../../lib/domain/operations/client/objects.ts'
+import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
+import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 
 export interface ProjectState {
   readonly namespace: string

@@ -3,7 +3,7 @@
 import { isGeneratedBuild, normalizeReference } from '../../../crds/image/reference.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { PullRequest } from '../../../lib/domain/agent-api/image-pulls.ts'
-import { hasFeature } from '../../cli/client/fleet-info.ts'
+import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { openProjectStore } from '../../cli/images/index.ts'
 import { ProjectError } from '../error.ts'

@@ -1,8 +1,9 @@
 /** Fetches the CA and the etcd endpoints that a server needs to join the control plane. */
 import * as z from 'zod'
+import { describeFailure } from '../../../lib/domain/operations/client/failure.ts'
+import { callRoute, type Route } from '../../../lib/domain/operations/client/objects.ts'
 import { CONTROL_PLANE_PATH, type ControlPlaneCredentials } from '../../../lib/domain/server-api/control-plane.ts'
-import { describeFailure, openApi } from '../../cli/client/api.ts'
-import { callRoute, type Route } from '../../cli/client/objects.ts'
+import { openApi } from '../../cli/client/api.ts'
 
 const Credentials = z.object({
   caCertificate: z.string(),

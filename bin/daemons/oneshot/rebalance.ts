@@ -4,7 +4,7 @@ import { type Move, type MoveReason, moveReason } from '../../../controllers/reb
 import { rebalance as run } from '../../../controllers/rebalance/run.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
-import { type Permission, requirePermissions } from '../../cli/client/permissions.ts'
+import { type Permission, requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
 import type { Session } from '../../cli/client/session.ts'
 
 type Options = Readonly<{ dryRun?: boolean; timeout: string; output?: string }>

@@ -14,9 +14,9 @@ import {
   tokenSecretName,
 } from '../../../lib/domain/access/bootstrap-token.ts'
 import type { BootstrapUrl } from '../../../lib/domain/join/bootstrap-url.ts'
+import { createObject, deleteObject, readObjectIfExists } from '../../../lib/domain/operations/client/objects.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
 import { type Api, openPinnedApi } from '../../cli/client/api.ts'
-import { createObject, deleteObject, readObjectIfExists } from '../../cli/client/objects.ts'
 import type { Peer } from './election.ts'
 import type { Fleet } from './messages.ts'
 

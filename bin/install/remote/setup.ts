@@ -6,7 +6,7 @@
 import { limiter } from '../../../lib/async/limiter.ts'
 import { hasSecureDefaults } from '../../../lib/domain/access/fleet-settings.ts'
 import { shellCommand } from '../../../lib/os/shell-quoting.ts'
-import { printable } from '../../cli/terminal/output.ts'
+import { printable } from '../../../lib/util/printable.ts'
 import { step } from '../../cli/terminal/progress.ts'
 import { enableLiveRestore } from '../live-restore/enable.ts'
 import type { Candidate, Survey } from './candidate.ts'

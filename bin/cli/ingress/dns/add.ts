@@ -8,16 +8,21 @@ import { parseTimeoutMs } from '../../../../crds/kind/duration.ts'
 import { retryOnConflict } from '../../../../lib/client/conflicts.ts'
 import { DNS_NAMES } from '../../../../lib/client/resources.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
+import { CommandFailure } from '../../../../lib/domain/operations/client/command-failure.ts'
+import { requireFeature } from '../../../../lib/domain/operations/client/fleet-info.ts'
+import { follow } from '../../../../lib/domain/operations/client/follow.ts'
+import {
+  createObject,
+  readObject,
+  readObjectIfExists,
+  updateObject,
+} from '../../../../lib/domain/operations/client/objects.ts'
+import { permissionFor, requirePermissions } from '../../../../lib/domain/operations/client/permissions.ts'
 import { sameJson } from '../../../../lib/encoding/same-json.ts'
 import { withDeadline } from '../../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
-import { requireFeature } from '../../client/fleet-info.ts'
-import { follow } from '../../client/follow.ts'
-import { createObject, readObject, readObjectIfExists, updateObject } from '../../client/objects.ts'
-import { permissionFor, requirePermissions } from '../../client/permissions.ts'
+import { printable } from '../../../../lib/util/printable.ts'
 import type { Session } from '../../client/session.ts'
-import { CommandFailure } from '../../terminal/failure.ts'
-import { printable } from '../../terminal/output.ts'
 import { type Change, type NameOptions, prepareChanges, type Spec } from './changes.ts'
 import { deleteKey, deleteOwnedKey, listKeyPermissions, setKeyOwner, storeKey } from './keys.ts'
 import { findName, parseHostName } from './names.ts'

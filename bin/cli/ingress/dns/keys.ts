@@ -4,8 +4,13 @@ import { DNS_SECRET_NAMESPACE, type DNSName } from '../../../../crds/dns/dns-nam
 import type { Secret } from '../../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
 import { SECRETS } from '../../../../lib/client/resources.ts'
-import { createObject, deleteObject, patchObject, readObjectIfExists } from '../../client/objects.ts'
-import { type Permission, permissionFor } from '../../client/permissions.ts'
+import {
+  createObject,
+  deleteObject,
+  patchObject,
+  readObjectIfExists,
+} from '../../../../lib/domain/operations/client/objects.ts'
+import { type Permission, permissionFor } from '../../../../lib/domain/operations/client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 
 type SecretRef = DNSName['spec']['secretRef']

@@ -3,8 +3,8 @@ import { isIP } from 'node:net'
 import { domainToASCII } from 'node:url'
 import { checkHostName, type DNSName } from '../../../../crds/dns/dns-name.ts'
 import { DNS_NAMES } from '../../../../lib/client/resources.ts'
-import { readObjectIfExists } from '../../client/objects.ts'
-import { retryTransient } from '../../client/retry.ts'
+import { readObjectIfExists } from '../../../../lib/domain/operations/client/objects.ts'
+import { retryTransient } from '../../../../lib/domain/operations/client/retry.ts'
 import type { Session } from '../../client/session.ts'
 
 const RETRY_MS = 30_000

@@ -3,8 +3,8 @@ import { PUBLIC_ADDRESS } from '../../../../crds/keys/ingress.ts'
 import { publicAddressOf } from '../../../../crds/machine/public-address.ts'
 import { isPublicAddress } from '../../../../crds/subnet/ipv4-range.ts'
 import { MACHINES } from '../../../../lib/client/resources.ts'
-import { requireFeature } from '../../client/fleet-info.ts'
-import { patchObject } from '../../client/objects.ts'
+import { requireFeature } from '../../../../lib/domain/operations/client/fleet-info.ts'
+import { patchObject } from '../../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../../client/session.ts'
 
 export async function setAddress(session: Session, name: string, written: string): Promise<void> {

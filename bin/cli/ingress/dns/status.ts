@@ -2,11 +2,11 @@
 import type { DNSName } from '../../../../crds/dns/dns-name.ts'
 import { DNS_NAMES } from '../../../../lib/client/resources.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
-import { requireFeature } from '../../client/fleet-info.ts'
-import { listObjects } from '../../client/objects.ts'
+import { requireFeature } from '../../../../lib/domain/operations/client/fleet-info.ts'
+import { listObjects } from '../../../../lib/domain/operations/client/objects.ts'
+import { printable } from '../../../../lib/util/printable.ts'
 import type { Session } from '../../client/session.ts'
 import type { OutputOptions } from '../../terminal/options.ts'
-import { printable } from '../../terminal/output.ts'
 import { tablePrinter } from '../../terminal/table.ts'
 
 interface Summary extends Pick<DNSName['spec'], 'provider' | 'server' | 'ttlSeconds'> {

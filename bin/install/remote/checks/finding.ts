@@ -1,5 +1,5 @@
 /** The result of a check that has failed, or could not run. */
-import { printable } from '../../../cli/terminal/output.ts'
+import { printable } from '../../../../lib/util/printable.ts'
 
 /** The user may know better than these checks. A duplicate identity would harm another machine. */
 export const IGNORABLE_CHECKS = ['network', 'ports', 'software', 'disk', 'clock', 'ranges'] as const

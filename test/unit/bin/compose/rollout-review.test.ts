@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Transaction } from '../../../../bin/cli/objects/atomic/transaction.ts'
 import type { ProjectPlan } from '../../../../bin/compose/deploy/plan.ts'
 import { reviewPlan } from '../../../../bin/compose/deploy/rollout-review.ts'
 import { DEPLOYMENTS } from '../../../../lib/client/resources.ts'
 import { serviceLabels } from '../../../../lib/domain/compose/names.ts'
+import type { Transaction } from '../../../../lib/domain/operations/rollout/transaction.ts'
 import { FLEET_INFO_PATH } from '../../../../lib/domain/server-api/fleet-info.ts'
 
 const test = suite('the review of a Compose rollout')

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { UnreachableError } from '../../../../../bin/cli/client/api.ts'
-import { type FollowOptions, follow } from '../../../../../bin/cli/client/follow.ts'
+import { UnreachableError } from '../../../../../lib/domain/operations/client/failure.ts'
+import { type FollowOptions, follow } from '../../../../../lib/domain/operations/client/follow.ts'
 
 const test = suite('follow')
 const OUTAGE = new UnreachableError('https://192.0.2.1:6443', new Error('connection refused'))

@@ -1,7 +1,7 @@
 /** Object references on the command line. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { formatReference, parseReference } from '../../../../../bin/cli/client/reference.ts'
+import { formatReference, parseReference } from '../../../../../lib/domain/operations/client/reference.ts'
 
 const test = suite('object references')
 

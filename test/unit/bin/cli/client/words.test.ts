@@ -2,10 +2,10 @@ import { Command } from 'commander'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseSinceMs } from '../../../../../bin/cli/journal/since.ts'
-import { unitNameOf } from '../../../../../bin/cli/units/units.ts'
 import { readChoice, readLine } from '../../../../../bin/completion/typed-line.ts'
 import { parseDurationMs } from '../../../../../crds/kind/duration.ts'
 import { parseTargets, type ResourceType, resolveTypes, typeOfObject } from '../../../../../lib/client/resources.ts'
+import { unitNameOf } from '../../../../../lib/domain/operations/units/units.ts'
 
 const test = suite('argument parsing')
 

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { refersTo } from '../../../../../bin/cli/objects/atomic/references.ts'
-import { untestedReason } from '../../../../../bin/cli/objects/atomic/targets.ts'
 import { PODS } from '../../../../../lib/client/resources.ts'
+import { refersTo } from '../../../../../lib/domain/operations/rollout/references.ts'
+import { untestedReason } from '../../../../../lib/domain/operations/rollout/targets.ts'
 
 const test = suite('references between objects')
 

@@ -1,7 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Autoscaling, planRestore, reasonToKeep } from '../../../../../bin/cli/objects/atomic/revert-plan.ts'
 import type { ApiObject } from '../../../../../crds/kind/kind.ts'
+import {
+  type Autoscaling,
+  planRestore,
+  reasonToKeep,
+} from '../../../../../lib/domain/operations/rollout/revert-plan.ts'
 
 const test = suite('reverting a write')
 

@@ -1,10 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { paintFor, printable } from '../../../../../bin/cli/terminal/output.ts'
+import { paintFor } from '../../../../../bin/cli/terminal/output.ts'
 import { tablePrinter } from '../../../../../bin/cli/terminal/table.ts'
 import { LAST_APPLIED } from '../../../../../crds/kubernetes/well-known-keys.ts'
 import { readWatchLines } from '../../../../../lib/client/watch.ts'
 import { lastApplied, withLastApplied } from '../../../../../lib/domain/manifests/apply-object.ts'
+import { printable } from '../../../../../lib/util/printable.ts'
 
 const test = suite('CLI text handling')
 const ESC = String.fromCharCode(27)

@@ -1,9 +1,9 @@
 /** How a command gets the runs of a workload from a server that does not report them. */
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
-import { readRuns } from '../../../../../bin/cli/workloads/startup.ts'
 import { PODS } from '../../../../../lib/client/resources.ts'
 import { DIAGNOSIS_PATH } from '../../../../../lib/domain/diagnosis/report.ts'
+import { readRuns } from '../../../../../lib/domain/operations/workloads/startup.ts'
 
 test('the runs are read from the pods, without ages, if the assessment lacks them', async () => {
   const conditions = [{ type: 'Ready', status: 'True', lastTransitionTime: '2026-01-01T00:00:00Z' }]
