@@ -62,6 +62,7 @@ import { createNamespaceIsolation } from './namespace-isolation/index.ts'
 import { createProxyAdmission } from './namespace-isolation/proxy-admission.ts'
 import { createNetworkIsolation } from './network-isolation/index.ts'
 import { createPersistentVolumes } from './persistent-volumes/index.ts'
+import { createRollouts } from './rollouts/index.ts'
 import { createScheduler } from './scheduler/index.ts'
 import { mergeUnitsAndPods } from './scheduler/pods.ts'
 import { createPreemption } from './scheduler/preemption/index.ts'
@@ -203,6 +204,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     ...createNetworkControllers(shared, workloads, endpoints),
     ...createWorkloadControllers(shared, workloads),
     createGarbageCollector({ ...shared, informers: busiestInformers(shared, workloads, endpoints) }),
+    createRollouts(shared),
     createDrain({ ...all, withCluster: scheduler.withCluster }),
     createDisruption(all),
     createStaleTargetCleaner(all),

@@ -46,6 +46,7 @@ import { Machine } from './machine/machine.ts'
 import { METRICS_KINDS } from './machine/resource-metrics.ts'
 import { VolumeTransfer } from './machine/volume-transfer.ts'
 import { NotificationReceiver } from './notification/receiver.ts'
+import { Rollout } from './rollout/rollout.ts'
 import { Subnet } from './subnet/subnet.ts'
 import { Unit } from './unit/unit.ts'
 import { UpdatePolicy } from './update-policy/update-policy.ts'
@@ -67,6 +68,7 @@ export const FLOTILLA_KINDS: readonly Kind[] = [
   DNSName,
   Upgrade,
   LoadedImage,
+  Rollout,
 ]
 export const CORE_KINDS: readonly Kind[] = [
   Namespace,
@@ -114,6 +116,7 @@ export {
   LoadedImage,
   Machine,
   RestoreTest,
+  Rollout,
   ServiceCIDR,
   Subnet,
   Unit,

@@ -34,6 +34,7 @@ import { resourceQuota } from './quota/index.ts'
 import { replacedDataAdmission } from './replaced-data.ts'
 import { replicaBackupAdmission } from './replica-backups.ts'
 import { replicaTransferAdmission } from './replica-transfers.ts'
+import { rolloutAdmission } from './rollouts.ts'
 import { runtimeClass } from './runtime-class.ts'
 import { type MemberSource, serverMachineAdmission } from './server-machines.ts'
 import { SINGLE_WRITER_ADMISSION } from './single-writer.ts'
@@ -72,6 +73,7 @@ export async function startAdmission(
     inactivePolicyAdmission(inactiveMigration),
     configurationChecks(context),
     credentialAdmission(context),
+    rolloutAdmission(context),
     userBindingWarnings(context),
     caRotationAdmission(registry),
     limitRange(context),

@@ -15,6 +15,7 @@ import {
   Pod,
   ReplicaSet,
   ReplicationController,
+  Rollout,
   Service,
   StatefulSet,
   Subnet,
@@ -45,6 +46,7 @@ import { assessMachine, checkMachine, isAnyMachineDown } from './health/machine.
 import { assessPod } from './health/pod.ts'
 import { assessReceiver } from './health/receiver.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from './health/result.ts'
+import { assessRollout, listOpenRollouts } from './health/rollout.ts'
 import { hasOwnTimeout } from './health/runs.ts'
 import { assessService } from './health/service.ts'
 import { assessSubnet, isSubnetPending } from './health/subnet.ts'
@@ -127,6 +129,12 @@ export const RULES: readonly Rule[] = [
   { kind: Ingress, list: listAll, assess: assessIngress, deadline: 'it waits only for its Services' },
   { kind: DNSName, list: listAll, assess: assessDnsName, deadline: DEFAULT },
   { kind: NotificationReceiver, list: listAll, assess: assessReceiver, deadline: 'each delivery has a timeout' },
+  {
+    kind: Rollout,
+    list: listOpenRollouts,
+    assess: assessRollout,
+    deadline: { afterMs: HOUR_MS, extraMs: rolloutWaitMs },
+  },
   { kind: VolumeTransfer, list: listOpenTransfers, assess: assessTransfer, deadline: { afterMs: HOUR_MS } },
   {
     kind: Subnet,
@@ -167,6 +175,10 @@ const BY_KIND = new Map(RULES.map((rule) => [`${rule.kind.group}/${rule.kind.kin
 export function findRule(kind: Kind): Rule | undefined {
   if (!hasStandardConditions(kind)) return BY_KIND.get(`${kind.group}/${kind.kind}`)
   return { kind, assess: (object: ApiObject, view) => assessByConditions(object, kind, view), deadline: DEFAULT }
+}
+
+function rolloutWaitMs({ spec }: Rollout): number {
+  return durationOr(spec.timeout, 0) + durationOr(spec.minReady, 0)
 }
 
 function listAll(view: View, kind: Kind): readonly PartialObject[] {

@@ -1,10 +1,12 @@
 /** The notifier's access to objects, history and logs, without a round trip through the API. */
+import { Rollout } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { REVISIONS } from '../../lib/client/history.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { parseResourcePath, type ResourceRequest } from '../http/request.ts'
 import type { AgentProxy } from '../http/subresources/agent-proxy.ts'
+import { formatRolloutLog } from '../http/subresources/rollout-log.ts'
 import { objectOf } from '../registry/entry.ts'
 import { describeHistory } from '../registry/history/describe.ts'
 import { openTimeline } from '../registry/history/timeline.ts'
@@ -35,6 +37,8 @@ export function readEvidence(registry: Registry, proxy: AgentProxy, path: string
   return withStoreTimeout(async (signal) => {
     const { pathname, searchParams: query } = new URL(path, 'https://server')
     const target = parseResourcePath(pathname, registry.feed.kinds) as ResourceRequest & ObjectLocation
+    if (target.kind.key === Rollout.key)
+      return formatRolloutLog(registry, objectOf(registry.get(target)) as Rollout, query)
     if (target.subresource !== REVISIONS) return await proxy.readLog(target, query, signal)
     const timeline = await openTimeline(registry, target)
     const stamps = timeline.stamps.slice(-Number(query.get('limit')))

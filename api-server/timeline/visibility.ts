@@ -12,6 +12,7 @@ const VIEWED = new Set([
   ...['pods', 'deployments', 'replicasets', 'statefulsets', 'daemonsets', 'jobs', 'cronjobs', 'replicationcontrollers'],
   ...['services', 'endpointslices', 'ingresses', 'networkpolicies', 'horizontalpodautoscalers', 'poddisruptionbudgets'],
   ...['events', 'persistentvolumeclaims', 'volumebackups', 'volumetransfers', 'datacopies', 'restoretests'],
+  'rollouts',
 ])
 const HIDDEN: StoredDescription = {
   reason: 'Unhealthy',

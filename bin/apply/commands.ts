@@ -5,11 +5,13 @@ import { runClient, withExamples, withKubeconfig } from '../cli/client/session.t
 import type { Io } from '../cli/terminal/io.ts'
 import { appendFlagValue } from '../cli/terminal/options.ts'
 
+const FILENAME_FLAGS = '-f, --filename <path>'
+
 export function addApply(program: Command, io: Io): void {
   const command = withKubeconfig(
     program.command('apply').description('create or update objects from manifests, unit files or a Compose project'),
   )
-    .requiredOption('-f, --filename <path>', 'file, directory, or - for standard input (repeatable)', appendFlagValue)
+    .option(FILENAME_FLAGS, 'file, directory, or - for standard input (repeatable)', appendFlagValue)
     .option('-R, --recursive', 'read directories recursively')
     .option('-n, --namespace <name>', 'namespace for objects that do not specify one, or the name of a Compose project')
     .option('--dry-run [mode]', 'validate on the server without persisting anything')
@@ -24,6 +26,12 @@ export function addApply(program: Command, io: Io): void {
       'how long they must then stay healthy without a restart (default: 10s; 6s for Compose with --wait)',
     )
     .option('-o, --output <format>', 'output format: yaml, json or name')
+    .addOption(
+      new Option(
+        '--attach <rollout>',
+        'print the output of a Rollout, and exit with its result; Ctrl-C only detaches',
+      ).conflicts(['filename', 'atomic', 'timeout', 'minReady', 'dryRun', 'output']),
+    )
   addComposeOptions(command)
     .addOption(new Option('--pull <policy>', 'Compose: override pull_policy').choices(['always', 'missing', 'never']))
     .option('--no-build', 'Compose: use the images that exist instead of building them')
@@ -33,14 +41,21 @@ export function addApply(program: Command, io: Io): void {
       'Compose: let this service start without the data that it had (repeatable)',
       appendFlagValue,
     )
-    .action((options) =>
-      runClient(io, options, async (session) => (await import('./dispatch.ts')).applyFiles(session, options)),
-    )
+    .action(async (options) => {
+      if (options.filename === undefined && options.attach === undefined)
+        command.error(`error: required option '${FILENAME_FLAGS}' not specified`)
+      await runClient(io, options, async (session) => {
+        if (options.attach === undefined) return await (await import('./dispatch.ts')).applyFiles(session, options)
+        await (await import('../cli/objects/follow-rollout.ts')).attachToRollout(session, options.attach)
+        return 0
+      })
+    })
   withExamples(command, [
     'flotilla apply -f web.service.yaml',
     'flotilla apply -f web.service',
     'flotilla apply -R -f units/ --dry-run',
     'flotilla apply -f shop/ --atomic --timeout 2m',
+    'flotilla apply --attach apply-x7k2p -n shop',
     'flotilla get unit web.service -o yaml | flotilla apply -f -',
     'flotilla apply -f compose.yaml --wait',
     'flotilla apply -f compose.yaml -f compose.prod.yaml --env-file prod.env -n shop --atomic',

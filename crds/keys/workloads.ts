@@ -33,6 +33,7 @@ export const PREVIOUSLY_EXITED_ANNOTATION = 'flotilla.dev/rested-before'
  * Added before any machine may claim the unit. Otherwise a new Unit with the same name could start while the old one is
  * still stopping.
  */
+export const ROLLOUT_FINALIZER = 'flotilla.dev/rollout'
 export const STOPPED_FINALIZER = 'flotilla.dev/stopped'
 
 // biome-ignore lint/complexity/noExcessiveLinesPerFunction: a table
@@ -162,6 +163,11 @@ export function declareWorkloadKeys(): KeyDeclaration[] {
       STOPPED_FINALIZER,
       { on: ['Unit'], writers: ['controller'] },
       'Keeps an exclusive Unit until no machine holds it.',
+    ),
+    finalizer(
+      ROLLOUT_FINALIZER,
+      { on: ['Rollout'], writers: ['controller'] },
+      'Keeps a deleted Rollout until its changes are reverted.',
     ),
   ]
 }

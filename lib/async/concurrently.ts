@@ -17,7 +17,7 @@ export async function forEachConcurrently<T>(
 
 /**
  * Calls `work` for each item, at most `limit` at a time, and `onResult` with each result in order, as early as possible.
- * `work` must not reject. If `onResult` rejects, no further item is started.
+ * Rejects with the first error in that order, and then starts no further item.
  */
 export async function mapConcurrentlyInOrder<T, R>(
   items: readonly T[],
@@ -29,7 +29,12 @@ export async function mapConcurrentlyInOrder<T, R>(
   let next = 0
   for (let delivered = 0; delivered < items.length; delivered++) {
     // Limiting the lookahead also bounds the buffered results.
-    for (; next < items.length && next < delivered + limit; next++) running.push(work(items[next] as T))
+    for (; next < items.length && next < delivered + limit; next++) {
+      const result = work(items[next] as T)
+      // An abort rejects all of them at once, and only the first is awaited.
+      result.catch(() => {})
+      running.push(result)
+    }
     await onResult(await (running.shift() as Promise<R>))
   }
 }

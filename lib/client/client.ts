@@ -13,6 +13,7 @@ import { scaledTimeout } from '../time/timeouts.ts'
 import { LIST_TIMEOUT_MS, PATCH_TYPES, toDeleteOptions } from './conventions.ts'
 import { type Credentials, type CredentialsSource, createCredentials } from './credentials.ts'
 import { type History, REVISIONS } from './history.ts'
+import { createImpersonatingClient, type ImpersonatingClient } from './impersonation.ts'
 import { createTransport, type Query, queryString, type Requests, type Transport } from './transport.ts'
 import { type WatchOptions, watchOnce } from './watch.ts'
 import { openSocket, type Sockets } from './websocket.ts'
@@ -149,6 +150,8 @@ export interface ApiClient extends ApiReader, HistoryReader, ApiWriter, Requests
   getScale(resource: ResourceLocator, name: string, options?: ObjectOptions): Promise<Scale>
   /** Fails with 409 if metadata.resourceVersion is stale. */
   updateScale(resource: ResourceLocator, scale: Scale, options?: CallOptions): Promise<Scale>
+  /** Shares the connections of this client. */
+  impersonate(user: string): ImpersonatingClient
   readonly metadata: MetadataClient
   /** Restarts open watches, and uses new connections for later calls. */
   reconnect(): void
@@ -196,6 +199,7 @@ export function connect(options: ConnectOptions): ApiClient {
     upgrade: (kind, name, o) => upgrade(objectPath(kind, name, o) + queryString(o.query), o.protocol, o.signal),
     request: exchange,
     openSocket: (path, signal) => openSocket(credentials, path, signal),
+    impersonate: (user) => createImpersonatingClient(credentials, options.userAgent ?? 'flotilla', user),
     reconnect: credentials.reconnect,
     close: () => credentials.close(),
   }

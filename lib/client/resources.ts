@@ -172,6 +172,7 @@ export const NAMESPACES = clusterScoped(builtIn<kinds.Namespace>('', 'Namespace'
 export const VOLUMES = clusterScoped(builtIn<kinds.PersistentVolume>('', 'PersistentVolume', 'persistentvolumes', 'pv'))
 export const CLAIMS = builtIn<kinds.PersistentVolumeClaim>('', 'PersistentVolumeClaim', 'persistentvolumeclaims', 'pvc')
 export const VOLUME_BACKUPS = builtIn<kinds.VolumeBackup>('flotilla.dev', 'VolumeBackup', 'volumebackups')
+export const ROLLOUTS = builtIn<kinds.Rollout>('flotilla.dev', 'Rollout', 'rollouts')
 export const RESTORE_TESTS = builtIn<kinds.RestoreTest>('flotilla.dev', 'RestoreTest', 'restoretests')
 export const BACKUP_POLICIES = clusterScoped(
   builtIn<kinds.BackupPolicy>('flotilla.dev', 'BackupPolicy', 'backuppolicies'),

@@ -99,6 +99,14 @@ export function gatedClient(client: ApiClient, run: LeaderGate['run']): ApiClien
     updateScale: (resource, scale, options) => gated(options, (o) => client.updateScale(resource, scale, o)),
     request: (method, path, options) => gated(options, (o) => client.request(method, path, o)),
     openSocket: (path, signal) => run(signal, (gatedSignal) => client.openSocket(path, gatedSignal)),
+    impersonate: (user) => {
+      const other = client.impersonate(user)
+      return {
+        ...other,
+        request: (method, path, options) => gated(options, (o) => other.request(method, path, o)),
+        openSocket: (path, signal) => run(signal, (gatedSignal) => other.openSocket(path, gatedSignal)),
+      }
+    },
     watch: client.watch,
     upgrade: client.upgrade,
     reconnect: client.reconnect,

@@ -9,6 +9,7 @@ import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
 import { EXPIRED_KUBECONFIG_HINT } from '../../../lib/domain/access/credential-record.ts'
 import { serviceAccountGroups, serviceAccountOf } from '../../../lib/domain/rbac/policy.ts'
+import { parseRolloutUser } from '../../../lib/domain/rollouts/state.ts'
 import { percentDecode } from '../../../lib/http/query.ts'
 import { isOutsideCertificateValidity, isPeerCertificateExpired } from '../../../lib/http/serve.ts'
 import { checkClock } from '../../../lib/time/clock.ts'
@@ -27,6 +28,7 @@ import { machineLabelGuard } from '../../auth/machine-labels.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import { restoreTestGuard } from '../../auth/restore-tests.ts'
 import { identifyReturningMachine, isRenewalRequest } from '../../auth/returning-machine.ts'
+import { RUN_ROLLOUTS } from '../../auth/rollouts.ts'
 import { checkSecretAccess } from '../../auth/unit-sources.ts'
 import { authorizeUpgradeWrite } from '../../auth/upgrades.ts'
 import { machineRejection } from '../../pki/rejected-machines.ts'
@@ -37,6 +39,7 @@ import { type EventReader, isEventKind, redactEvent } from '../../user-events/re
 import type { Caller, ResourceRequest, Verb } from '../request.ts'
 import { escalationGuard } from './escalation.ts'
 import { RevocationWatcher } from './revocation.ts'
+import { callAsCreator } from './rollout-creator.ts'
 import { createTokenAuthenticator, type TokenAuthenticator, type TokenIssuers } from './token-authenticator.ts'
 
 /**
@@ -78,7 +81,7 @@ export function createAccess(
   const bearers = createTokenAuthenticator(revocations, issuers)
   const authenticate = createAuthenticator(registry, revocations, bearers, trustedCas)
   const caller = (request: IncomingMessage): Caller =>
-    applyImpersonation(authorizer, authenticate(request).identity, request)
+    applyImpersonation(registry, authorizer, authenticate(request).identity, request)
   return {
     authorizer,
     prepare: bearers.prepare,
@@ -214,10 +217,18 @@ function explainRejection(socket: TLSSocket): string | undefined {
 const nonExpiring = (identity: Identity): Credential => ({ identity, expiresAtMs: Number.POSITIVE_INFINITY })
 
 /** Applies the impersonation headers, if any. Throws 403 if they are not allowed. */
-function applyImpersonation(authorizer: Authorizer, identity: Identity, request: IncomingMessage): Caller {
+function applyImpersonation(
+  registry: Registry,
+  authorizer: Authorizer,
+  identity: Identity,
+  request: IncomingMessage,
+): Caller {
   const impersonation = impersonationOf(request)
   if (impersonation === undefined) return { identity }
-  for (const need of impersonation.requiredPermissions) requireAllowed(authorizer, { identity }, need)
+  const rollout = parseRolloutUser(impersonation.identity.user)
+  for (const need of rollout ? [RUN_ROLLOUTS] : impersonation.requiredPermissions)
+    requireAllowed(authorizer, { identity }, need)
+  if (rollout) return callAsCreator(registry, rollout)
   return { identity: { ...impersonation.identity, heldBy: identity.heldBy }, impersonatedBy: identity }
 }
 

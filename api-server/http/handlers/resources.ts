@@ -20,6 +20,7 @@ import { evict } from '../subresources/eviction.ts'
 import { getRevisions, historyVerbOf, objectTargetOf, postUndo } from '../subresources/history.ts'
 import { isImageRecovery, serveImageRecovery } from '../subresources/image-recovery.ts'
 import { isNamespaceImages, serveNamespaceImages } from '../subresources/namespace-images.ts'
+import { getRolloutLog } from '../subresources/rollout-log.ts'
 import { createToken } from '../subresources/token-request.ts'
 import { type AuthorizedSetAction, authorizeSetAction, serveSetAction } from '../subresources/unit-set-action.ts'
 import { patch } from './patch.ts'
@@ -42,6 +43,8 @@ const SUBRESOURCE_HANDLERS: ReadonlyMap<string | undefined, (call: Call) => Prom
   ['binding', bind],
   ['eviction', evict],
   [HISTORY_SUBRESOURCE.name, getHistory],
+  // The logs of other kinds come from an agent.
+  ['log', getRolloutLog],
   [REVISIONS, getRevisions],
   ['token', createToken],
   [UNDO, postUndo],

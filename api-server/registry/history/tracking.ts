@@ -15,6 +15,7 @@ const UNTRACKED_RESOURCES: ReadonlySet<string> = new Set([
   'leases.coordination.k8s.io',
   'loadedimages.flotilla.dev',
   'restoretests.flotilla.dev',
+  'rollouts.flotilla.dev',
   'upgrades.flotilla.dev',
   'volumebackups.flotilla.dev',
   'volumetransfers.flotilla.dev',

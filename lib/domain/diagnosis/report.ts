@@ -61,7 +61,7 @@ export interface Cause {
 
 /** Work that a user has requested and a controller carries out. It is reported until it completes or is canceled. */
 export interface Operation extends OperationCommands {
-  readonly type: 'Drain' | 'Removal' | 'Restart' | 'Upgrade' | 'VolumeTransfer'
+  readonly type: 'Drain' | 'Removal' | 'Restart' | 'Rollout' | 'Upgrade' | 'VolumeTransfer'
 }
 
 export interface OperationCommands {

@@ -97,6 +97,8 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(READ, FLOTILLA, 'backuppolicies', ...withStatus('backuprepositories', 'volumebackups')),
     rule(READ, FLOTILLA, ...withStatus('notificationreceivers', 'volumetransfers', 'datacopies')),
     rule(READ, FLOTILLA, ...withStatus('dnsnames', 'loadedimages', 'restoretests', 'upgrades')),
+    rule(READ, FLOTILLA, ...withStatus('rollouts')),
+    rule(['get'], FLOTILLA, 'rollouts/log'),
     rule(READ, '', 'nodes', 'nodes/status'),
     rule(READ, 'networking.k8s.io', 'ingresses/log'),
     rule(['get'], 'networking.k8s.io', 'ingresses/check'),
@@ -114,7 +116,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     // A pod that mounts the claim could do the same.
     rule(['create'], '', 'persistentvolumeclaims/files'),
     rule(['create', 'delete'], '', 'namespaces/images'),
-    rule(WRITE, FLOTILLA, 'restoretests'),
+    rule(WRITE, FLOTILLA, 'restoretests', 'rollouts'),
     // Kubernetes' `edit` role lacks this, although it can replace a pod with one of any size.
     rule(['get', 'patch', 'update'], '', 'pods/resize'),
     rule(['patch', 'update'], FLOTILLA, 'units/scale'),

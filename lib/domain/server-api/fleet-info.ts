@@ -41,6 +41,8 @@ export const SERVER_FEATURES = [
   'ClaimFiles',
   // `ingresses/NAME/check`, and the annotation that admits the proxies to isolated pods.
   'IngressChecks',
+  // The kind Rollout. A server of version 0.5.0 lacks it too.
+  'Rollouts',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

@@ -16,16 +16,16 @@ import { findRestricted, isMissingPermission, takeUntilEscalation } from './perm
 export interface ApplyCommandOptions {
   readonly filename: readonly string[]
   readonly recursive?: boolean
-  readonly namespace?: string
+  readonly namespace?: string | undefined
   readonly dryRun?: string | boolean
-  readonly serverSide?: boolean
-  readonly forceConflicts?: boolean
-  readonly fieldManager?: string
+  readonly serverSide?: boolean | undefined
+  readonly forceConflicts?: boolean | undefined
+  readonly fieldManager?: string | undefined
   readonly output?: string
   readonly atomic?: boolean
   readonly wait?: boolean
-  readonly timeout?: string
-  readonly minReady?: string
+  readonly timeout?: string | undefined
+  readonly minReady?: string | undefined
 }
 
 export type OutputOption = Pick<ApplyCommandOptions, 'output'>

@@ -1,7 +1,15 @@
 /** Finds the objects outside the manifests that have become unhealthy since the apply began, in any namespace. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { ignoreApiError } from '../../../client/api-error.ts'
-import { discover, PODS, type ResourceType, SERVICES, UNITS, WORKLOAD_TYPES } from '../../../client/resources.ts'
+import {
+  discover,
+  PODS,
+  type ResourceType,
+  ROLLOUTS,
+  SERVICES,
+  UNITS,
+  WORKLOAD_TYPES,
+} from '../../../client/resources.ts'
 import { fieldEquals } from '../../../http/query.ts'
 import {
   type Cause,
@@ -23,6 +31,16 @@ export interface Regressions {
   /** The objects that are unhealthy now, were healthy before, and have no other explanation than the apply. */
   find(): Promise<Reference[]>
   /** Whether the caller may not list some kind in every namespace. */
+  readonly isPartial: boolean
+  readonly baseline: RegressionBaseline
+}
+
+/** The state of the fleet before the apply. */
+export interface RegressionBaseline {
+  /** The store's revision. */
+  readonly version?: string | undefined
+  readonly unhealthy: readonly string[]
+  readonly namespace?: string | undefined
   readonly isPartial: boolean
 }
 
@@ -60,10 +78,11 @@ function isFailure(problem: Problem): boolean {
   return problem.object.kind !== 'BackupRepository' && !UNCATEGORIZED_REASONS.has(problem.cause.reason)
 }
 
-const findingsOf = ({ problems, progressing }: FleetReport): Finding[] => [
-  ...problems.filter(isFailure),
-  ...progressing.filter(({ operation }) => operation?.type !== 'VolumeTransfer'),
-]
+const findingsOf = ({ problems, progressing }: FleetReport): Finding[] =>
+  [
+    ...problems.filter(isFailure),
+    ...progressing.filter(({ operation }) => operation?.type !== 'VolumeTransfer'),
+  ].filter(({ object }) => object.kind !== ROLLOUTS.kind || object.group !== ROLLOUTS.group)
 
 /** Call it before the first write. `changes` may grow later. With `namespace`, other namespaces are ignored. */
 export async function trackRegressions(
@@ -73,8 +92,24 @@ export async function trackRegressions(
 ): Promise<Regressions> {
   const version = await readVersion(client)
   const [report, types] = await Promise.all([readFleetReport(client), discover(client.api, { signal: client.signal })])
-  const ignored = new Set(findingsOf(report).map(({ object }) => formatRef(object)))
-  const context = { client, changes, types, version, ignored }
+  const unhealthy = findingsOf(report).map(({ object }) => formatRef(object))
+  const isPartial = namespace === undefined && report.notChecked.some((kind) => kind !== CONTROL_PLANE)
+  return createRegressions({ client, changes, types }, { version, unhealthy, namespace, isPartial })
+}
+
+/** Continues the tracking of another process. */
+export async function resumeRegressions(
+  client: Client,
+  changes: readonly Change[],
+  baseline: RegressionBaseline,
+): Promise<Regressions> {
+  return createRegressions({ client, changes, types: await discover(client.api, { signal: client.signal }) }, baseline)
+}
+
+function createRegressions(scope: Omit<Context, 'version' | 'ignored'>, baseline: RegressionBaseline): Regressions {
+  const { client } = scope
+  const { version, unhealthy, namespace, isPartial } = baseline
+  const context = { ...scope, version, ignored: new Set(unhealthy) }
   const find = async (): Promise<Reference[]> => {
     const found: Reference[] = []
     for (const finding of findingsOf(await readFleetReport(client))) {
@@ -84,7 +119,7 @@ export async function trackRegressions(
     }
     return found
   }
-  return { find, isPartial: namespace === undefined && report.notChecked.some((kind) => kind !== CONTROL_PLANE) }
+  return { find, isPartial, baseline }
 }
 
 /** Any list has the store's revision, so this tries the kinds until one is allowed. */

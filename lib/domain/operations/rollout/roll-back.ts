@@ -34,19 +34,25 @@ const DELETION_ORDER = [
   ['Namespace'],
 ]
 
-/** Returns the message with the outcome. Never rejects. */
-export async function rollBack(transaction: Transaction): Promise<string> {
+export interface RollbackResult {
+  readonly message: string
+  /** Every change was reverted or deliberately kept, and the previous versions have recovered. */
+  readonly isComplete: boolean
+}
+
+/** Safe to repeat, unless the transaction has deleted objects. Never rejects. */
+export async function rollBack(transaction: Transaction): Promise<RollbackResult> {
   const { writeSession: session, interrupted, changes, deletions, baseline, unhealthyObjects, timeoutMs } = transaction
   const { out } = session
   const count = changes.length + deletions.length
   const limitMs = timeoutMs === 0 ? 0 : Math.max(timeoutMs, MIN_TIMEOUT_MS)
-  out.note(
-    `reverting ${count === 1 ? '1 change' : `${count} changes`}${interrupted.aborted ? '; press Ctrl-C again to abandon that' : ''}`,
-  )
+  const effectOfSignal = transaction.isDurable ? 'stop following that' : 'abandon that'
+  const hint = interrupted.aborted ? `; press Ctrl-C again to ${effectOfSignal}` : ''
+  out.note(`reverting ${count === 1 ? '1 change' : `${count} changes`}${hint}`)
   const { results, stale } = await revertAll(transaction, baseline, unhealthyObjects, deadlineAfter(limitMs))
   const failed = results.filter(({ outcome }) => outcome === 'failed').length
-  // After an interruption, the next one ends the process.
-  const waiting = interrupted.aborted ? session : { ...session, signal: interrupted }
+  // After an interruption, the next one ends the process. A Rollout always confirms the recovery.
+  const waiting = interrupted.aborted || transaction.isDurable ? session : { ...session, signal: interrupted }
   const onError = (error: unknown): string[] => {
     out.note(`stopped waiting for the previous versions: ${describeFailure(error)}`)
     return ['the recovery was not confirmed']
@@ -60,7 +66,8 @@ export async function rollBack(transaction: Transaction): Promise<string> {
     failed > 0
       ? `, and ${failed} of ${results.length} changes could not be reverted`
       : ` and was reverted${kept > 0 ? `, except for ${kept} kept as noted above` : ''}`
-  return `error: the apply failed${outcome}${problems.length > 0 ? `; ${problems.join('; ')}` : ''}`
+  const message = [`error: the apply failed${outcome}`, ...problems].join('; ')
+  return { message, isComplete: failed === 0 && problems.length === 0 }
 }
 
 async function revertAll(
@@ -119,7 +126,8 @@ async function waitForRecovery(
   for (const each of baseline.unhealthy)
     out.note(`${formatSubject(session, each)} was not healthy before the apply either`)
   const repair = createRepair(session, {
-    statefulSets: having('restored').filter(({ type }) => isSameType(type, STATEFUL_SETS)),
+    // An earlier process may have restored the set.
+    statefulSets: having('restored', 'unchanged').filter(({ type }) => isSameType(type, STATEFUL_SETS)),
     readers: baseline.readers,
     stale: stale.filter(({ owner }) => names.has(owner)),
   })

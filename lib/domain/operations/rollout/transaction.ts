@@ -42,6 +42,16 @@ export interface Baseline {
   readonly regressions?: Regressions
 }
 
+/** How far a transaction has come, besides its writes. */
+export interface Progress {
+  hasBaseline?: boolean
+  completedSteps?: number
+  /** The deadline of the current wait, in Unix milliseconds. */
+  wait?: { readonly name: string; readonly untilMs: number }
+  /** Why it is being reverted. */
+  failure?: string
+}
+
 export interface Transaction<Session extends ApiSession = ApiSession> {
   /** For reads and waits. Its signal aborts on an interruption and on `stop`, after which no write starts. */
   readonly session: Session
@@ -70,6 +80,11 @@ export interface Transaction<Session extends ApiSession = ApiSession> {
   workingServices: readonly Reference[]
   /** The objects that were unhealthy when the wait failed. */
   unhealthyObjects: readonly Reference[]
+  progress: Progress
+  /** Whether another process continues the transaction if this one ends. */
+  readonly isDurable: boolean
+  /** Stores the present state of a durable transaction. */
+  readonly checkpoint: () => Promise<void>
 }
 
 export function hasWritten({ changes, deletions }: Transaction): boolean {
@@ -187,13 +202,13 @@ const WITHOUT_REVERT = '  apply this object first without --atomic, or use --wai
 
 /** Applies the manifests that are not applied yet. Rejects after the first failure, and on abort. */
 export async function applyAll(transaction: Transaction, manifests: readonly Manifest[]): Promise<void> {
-  const { session, writeSession, types, options, planned, applied, changes, snapshots } = transaction
+  const { session, writeSession, types, options, planned, applied, changes } = transaction
   let hasFailed = false
   const failures: string[] = []
   const write = async (manifest: Manifest): Promise<ApplyOutcome | undefined> => {
     if (hasFailed || session.signal.aborted) return undefined
     const plan = planned.get(manifest)
-    const affected = options.atomic && plan && isDefinition(plan) ? await snapshotObjects(writeSession, plan) : []
+    if (options.atomic && plan && isDefinition(plan)) await recordSnapshots(transaction, plan)
     const outcome = await applyItem(writeSession, types, manifest, options)
     const change = changeOf(outcome)
     hasFailed ||= outcome.isFailed
@@ -203,9 +218,10 @@ export async function applyAll(transaction: Transaction, manifests: readonly Man
     if (possible === undefined || isUnchanged(possible)) return outcome
     const isAsPlanned = plan?.before && possible.before && hasSameContent(plan.before, possible.before)
     changes.push({ ...possible, revision: isAsPlanned ? plan.revision : undefined })
-    for (const snapshot of affected) snapshots.push(snapshot)
     return outcome
   }
+  // After a crash, the stored plan tells which objects may have been written.
+  await transaction.checkpoint()
   for (const batch of splitIntoBatches(manifests.filter((each) => !applied.has(each))))
     await mapConcurrentlyInOrder(batch, CONCURRENCY, write, async (outcome) => {
       if (outcome?.isFailed) failures.push(...outcome.notes)
@@ -213,6 +229,28 @@ export async function applyAll(transaction: Transaction, manifests: readonly Man
     })
   if (hasFailed) throw new CommandFailure(failures)
   session.signal.throwIfAborted()
+  await transaction.checkpoint()
+}
+
+async function recordSnapshots(transaction: Transaction, definition: Change): Promise<void> {
+  for (const snapshot of await snapshotObjects(transaction.writeSession, definition))
+    transaction.snapshots.push(snapshot)
+  await transaction.checkpoint()
+}
+
+/** Finds the writes that a previous process has made, but not recorded: those objects now match their manifests. */
+export async function recoverWrites(transaction: Transaction): Promise<void> {
+  const { writeSession, types, options, planned, applied, changes } = transaction
+  for (const [manifest, plan] of planned) {
+    if (applied.has(manifest) || isUnchanged(plan)) continue
+    const outcome = await applyItem(writeSession, types, manifest, { ...options, dryRun: true })
+    if (isTransientError(outcome.error)) throw outcome.error
+    const repeated = changeOf(outcome)
+    if (repeated?.before === undefined || !isUnchanged(repeated)) continue
+    const change = { ...plan, after: repeated.before }
+    applied.set(manifest, change)
+    changes.push(change)
+  }
 }
 
 function changeOf({ type, before, object, notes }: ApplyOutcome): Change | undefined {

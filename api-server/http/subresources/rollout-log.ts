@@ -1,0 +1,49 @@
+/** `GET rollouts/NAME/log`: what a Rollout has printed. */
+import type { Identity } from '../../../crds/access/identity.ts'
+import { Rollout } from '../../../crds/index.ts'
+import { createSealer } from '../../../lib/domain/rollouts/seal.ts'
+import type { LogEntry, LogPage } from '../../../lib/domain/rollouts/state.ts'
+import { findRolloutKey } from '../../admission/rollouts.ts'
+import { mayRunRollouts } from '../../auth/rollouts.ts'
+import { objectOf } from '../../registry/entry.ts'
+import { forbidden } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+import { authorOf, type Call, objectRefOf } from '../call.ts'
+import { sendBytes } from '../reply.ts'
+
+export async function getRolloutLog(call: Call): Promise<void> {
+  const { registry, query, reply } = call
+  await registry.cacheSync.ensure()
+  const rollout = objectOf(registry.get(objectRefOf(call))) as Rollout
+  requireReader(call, rollout, authorOf(call))
+  if (!query.has('from'))
+    return sendBytes(reply, 200, formatRolloutLog(registry, rollout, query), {
+      'content-type': 'text/plain; charset=utf-8',
+    })
+  const { phase, message } = rollout.status ?? {}
+  const page: LogPage = { entries: readEntries(registry, rollout).slice(Number(query.get('from'))), phase, message }
+  sendBytes(reply, 200, JSON.stringify(page))
+}
+
+/** With `part=cause`, only the explanation of the failure, without its indentation. */
+export function formatRolloutLog(registry: Registry, rollout: Rollout, query: URLSearchParams): string {
+  const entries = readEntries(registry, rollout)
+  if (query.get('part') === 'cause') {
+    const lines = entries.filter(({ to }) => to === 'cause').flatMap(({ text }) => text.split('\n'))
+    return lines.map((line) => `${line.trimStart().replace(/^\| /, '')}\n`).join('')
+  }
+  const printed = entries.filter(({ to }) => to !== 'cause')
+  return printed.map(({ to, text }) => (to === 'stdout' ? text : `${text}\n`)).join('')
+}
+
+function readEntries(registry: Registry, { metadata, status }: Rollout): LogEntry[] {
+  const key = findRolloutKey(registry)
+  return key && status?.sealedLog ? createSealer(key, metadata).open<LogEntry[]>('log', status.sealedLog) : []
+}
+
+/** The log shows whatever its creator may see, including other namespaces. */
+function requireReader({ access }: Call, { metadata, spec }: Rollout, reader: Identity | undefined): void {
+  const creator = spec.creator?.user
+  if (reader && (reader.user === creator || mayRunRollouts(access.authorizer, reader))) return
+  throw forbidden(`only ${creator} or a fleet administrator may read the log of this Rollout`, Rollout, metadata.name)
+}

@@ -1,0 +1,149 @@
+/** Runs one Rollout with the executor of `flotilla apply`, in the name of its creator. */
+import { ROLLOUT_FINALIZER } from '../../crds/keys/workloads.ts'
+import type { ApiObject, Metadata } from '../../crds/kind/kind.ts'
+import { Secret } from '../../crds/kubernetes/index.ts'
+import { Rollout, type RolloutStatus } from '../../crds/rollout/rollout.ts'
+import { orderSteps } from '../../crds/rollout/steps.ts'
+import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import type { ControllerDeps } from '../../lib/controller/controller.ts'
+import type { Manifest } from '../../lib/domain/manifests/manifest-text.ts'
+import type { ApplyCommandOptions } from '../../lib/domain/operations/apply/apply.ts'
+import { describeFailure } from '../../lib/domain/operations/client/failure.ts'
+import { formatReference } from '../../lib/domain/operations/client/reference.ts'
+import { applyAndWait, TransactionFailure } from '../../lib/domain/operations/rollout/apply-and-wait.ts'
+import { createSealer, KEY_SECRET } from '../../lib/domain/rollouts/seal.ts'
+import { isCanceled, isFinished, type Plan, type RolloutPhase } from '../../lib/domain/rollouts/state.ts'
+import { abbreviateList } from '../../lib/util/text.ts'
+import { connectAsCreator } from './creator-api.ts'
+import { createRecorder, type Recorder, writeStatus } from './recorder.ts'
+
+interface Context extends Pick<ControllerDeps, 'events'> {
+  readonly client: ApiClient
+  /** Aborts when the Rollout is canceled. */
+  readonly interrupted: AbortSignal
+  /** Aborts when another process is to continue. */
+  readonly signal: AbortSignal
+}
+
+interface Outcome {
+  readonly phase: keyof typeof SUMMARIES
+  /** For the log. */
+  readonly result: readonly string[]
+}
+
+/** A forgotten Rollout must not deploy by surprise, as after an upgrade of controllers that did not know the kind. */
+const MAX_START_DELAY_MS = 3_600_000
+const MAX_NAMED_OBJECTS = 5
+const SUMMARIES = {
+  Succeeded: 'the objects were applied, and nothing has failed',
+  Rejected: 'nothing was changed',
+  Failed: 'the changes remain applied',
+  Reverted: 'the changes were reverted',
+  RevertFailed: 'the revert is incomplete',
+} satisfies Partial<Record<RolloutPhase, string>>
+
+/** Resolves once the Rollout has ended. After a rejection, another call continues it. */
+export async function executeRollout({ name, namespace = '', uid }: Metadata, context: Context): Promise<void> {
+  const { client, signal } = context
+  // The cache may lack the last journal.
+  const rollout = await client.get(Rollout, name, { namespace, signal }).catch(ignoreApiError(404))
+  if (rollout === undefined || rollout.metadata.uid !== uid || isFinished(rollout)) return
+  const refusal = findRefusal(rollout)
+  if (refusal !== undefined) return await endUnopened(rollout, refusal, context)
+  const key = await client.get(Secret, KEY_SECRET.name, { ...KEY_SECRET, signal }).catch(ignoreApiError(404))
+  const opened = key && open(rollout, key, context)
+  if (opened === undefined)
+    return await endUnopened(rollout, `its key, secret/${KEY_SECRET.name}, was deleted or replaced`, context)
+
+  const { plan, recorder } = opened
+  await accept(rollout, context)
+  const { phase, result } = await run(rollout, plan, recorder, context)
+  signal.throwIfAborted()
+  const unhealthy = recorder.readRecord()?.unhealthyObjects ?? []
+  const visible = unhealthy.filter((object) => object.namespace === namespace).map(formatReference)
+  const cause = visible.length > 0 ? `${abbreviateList(visible, MAX_NAMED_OBJECTS)} was not healthy` : 'it has failed'
+  const status = toFinalStatus(phase, context.interrupted.aborted ? 'it was canceled' : cause)
+  await recorder.finish(status, result)
+  recordEnd(rollout, status, context)
+}
+
+function findRefusal(rollout: Readonly<Rollout>): string | undefined {
+  const { metadata, spec, status } = rollout
+  if (status?.phase !== undefined) return undefined
+  if (spec.sealedPlan === undefined) return "it requires Flotilla's own API server"
+  if (isCanceled(rollout)) return 'it was canceled'
+  const isOverdue = Date.now() - Date.parse(metadata.creationTimestamp ?? '') > MAX_START_DELAY_MS
+  return isOverdue ? 'it did not start within an hour' : undefined
+}
+
+/** Undefined if the key does not fit. */
+function open(rollout: Readonly<Rollout>, key: ApiObject, { client, signal }: Context) {
+  try {
+    const sealer = createSealer(key, rollout.metadata)
+    const plan = sealer.open<Plan>('plan', rollout.spec.sealedPlan ?? '')
+    return { plan, recorder: createRecorder(client, rollout, sealer, signal) }
+  } catch {
+    return undefined
+  }
+}
+
+async function endUnopened(rollout: Readonly<Rollout>, cause: string, context: Context): Promise<void> {
+  const status = toFinalStatus(rollout.status?.sealedJournal === undefined ? 'Rejected' : 'RevertFailed', cause)
+  await writeStatus(context.client, rollout, { ...status, sealedJournal: null, sealedLog: null }, context.signal)
+  recordEnd(rollout, status, context)
+}
+
+/** The version is a precondition, because a command withdraws a Rollout that is not accepted in time. */
+async function accept(rollout: Readonly<Rollout>, { client, signal }: Context): Promise<void> {
+  const { name, namespace = '', resourceVersion, finalizers = [] } = rollout.metadata
+  if (rollout.status?.phase !== undefined) return
+  const body = { metadata: { resourceVersion, finalizers: [...new Set([...finalizers, ROLLOUT_FINALIZER])] } }
+  await client.patch(Rollout, name, { namespace, type: 'merge', body, signal })
+  await writeStatus(client, rollout, { phase: 'Progressing' }, signal)
+}
+
+async function run(rollout: Readonly<Rollout>, plan: Plan, recorder: Recorder, context: Context): Promise<Outcome> {
+  const { client, interrupted, signal } = context
+  const { out, journal } = recorder
+  const namespace = plan.command?.defaultNamespace ?? rollout.metadata.namespace ?? ''
+  const api = connectAsCreator(client, rollout.metadata, { namespace, onWarning: out.warn, signal })
+  try {
+    await applyAndWait({ api, out, signal }, toManifests(plan), toOptions(rollout, plan), { interrupted, journal })
+    return { phase: 'Succeeded', result: [] }
+  } catch (error) {
+    if (error instanceof TransactionFailure) return { phase: error.outcome, result: error.messages }
+    // The transaction could not begin or continue. Only the end of the creator's access makes that final.
+    if (!isApiError(error, 401, 403)) throw error
+    return { phase: journal.record ? 'RevertFailed' : 'Rejected', result: [describeFailure(error)] }
+  }
+}
+
+function toManifests({ steps, command }: Plan): Manifest[][] {
+  const objects = steps.flatMap(({ apply = [] }) => apply)
+  return orderSteps(steps).map(({ name, apply = [] }) =>
+    apply.map((object) => {
+      const { name: source = `step ${name}`, duplicateFields = [] } = command?.sources[objects.indexOf(object)] ?? {}
+      return { object: object as ApiObject, source, duplicateFields }
+    }),
+  )
+}
+
+function toOptions({ spec }: Readonly<Rollout>, { command }: Plan): ApplyCommandOptions {
+  const { onFailure, timeout, minReady, serverSide, forceConflicts, fieldManager } = spec
+  const { namespace, output } = command ?? {}
+  const settings = { timeout, minReady, serverSide, forceConflicts, fieldManager, namespace }
+  return { ...settings, ...(output && { output }), filename: [], wait: true, atomic: onFailure !== 'Keep' }
+}
+
+function toFinalStatus(phase: Outcome['phase'], cause: string): RolloutStatus {
+  const isComplete = phase === 'Succeeded'
+  const message = isComplete ? SUMMARIES[phase] : `${cause}; ${SUMMARIES[phase]}`
+  const completionTime = new Date().toISOString()
+  const condition = { status: 'True', reason: phase, message, lastTransitionTime: completionTime } as const
+  return { phase, message, completionTime, conditions: [{ type: isComplete ? 'Complete' : 'Failed', ...condition }] }
+}
+
+function recordEnd(rollout: Readonly<Rollout>, { phase, message = '' }: RolloutStatus, { events }: Context): void {
+  events.record(rollout, { type: phase === 'Succeeded' ? 'Normal' : 'Warning', reason: `Rollout${phase}`, message })
+}

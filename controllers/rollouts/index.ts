@@ -1,0 +1,91 @@
+/** Runs each Rollout to its end, continues those of an earlier leader, and bounds their history. */
+import { ROLLOUT_FINALIZER } from '../../crds/keys/workloads.ts'
+import { Rollout } from '../../crds/rollout/rollout.ts'
+import { childController } from '../../lib/async/abort.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { createInformer } from '../../lib/client/informer.ts'
+import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { isCanceled, isFinished } from '../../lib/domain/rollouts/state.ts'
+import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
+import { selectExpired, selectStarts } from './plan.ts'
+
+interface Options extends ControllerDeps {
+  readonly client: ApiClient
+}
+
+interface Execution {
+  readonly key: string
+  readonly interruption: AbortController
+  readonly stop: AbortController
+  readonly ended: Promise<void>
+}
+
+const RETRY_DELAY_MS = 1_000
+
+const namespaceOf = ({ metadata }: Readonly<Rollout>): string => metadata.namespace ?? ''
+
+export function createRollouts({ client, events, log, clock = systemClock }: Options): Runnable {
+  const rollouts = createInformer({ client, kind: Rollout, log })
+  /** By UID. */
+  const executions = new Map<string | undefined, Execution>()
+  const term = new AbortController()
+
+  const start = ({ metadata }: Readonly<Rollout>): void => {
+    const key = `${metadata.namespace}/${metadata.name}`
+    const [interruption, stop] = [new AbortController(), childController(term.signal)]
+    const execute = async (): Promise<void> => {
+      try {
+        // Loaded on first use, because it includes much of the command line.
+        const { executeRollout } = await import('./execute.ts')
+        await executeRollout(metadata, { client, events, interrupted: interruption.signal, signal: stop.signal })
+      } catch (err) {
+        if (!stop.signal.aborted) log.warn({ err, rollout: key }, 'failed to run the Rollout, will retry')
+        await sleep(clock, RETRY_DELAY_MS, stop.signal)
+      }
+      stop.abort()
+      executions.delete(metadata.uid)
+      for (const namespace of rollouts.groups(namespaceOf).keys()) controller.enqueue(namespace)
+    }
+    executions.set(metadata.uid, { key, interruption, stop, ended: execute() })
+  }
+
+  const reconcile: Reconcile = async ({ name: namespace }, { signal }) => {
+    const own = rollouts.inGroup(namespaceOf, namespace)
+    for (const rollout of selectStarts(own, new Set(executions.keys()))) start(rollout)
+    for (const [uid, { key, interruption, stop }] of executions) {
+      const rollout = rollouts.get(key)
+      // Someone has removed the finalizer.
+      if (rollout === undefined || rollout.metadata.uid !== uid) stop.abort(new Error('the Rollout was deleted'))
+      else if (isCanceled(rollout)) interruption.abort(new Error('interrupted'))
+    }
+    for (const rollout of own.filter(isFinished)) await release(client, rollout, signal)
+    const { expired, requeueAfterMs } = selectExpired(own, clock.now().getTime())
+    for (const { metadata } of expired)
+      await client
+        .delete(Rollout, metadata.name, { namespace, uid: metadata.uid ?? '', signal })
+        .catch(ignoreApiError(404, 409))
+    return requeueAfterMs === undefined ? DONE : { requeueAfterMs }
+  }
+  const controller = createController({ name: 'rollouts', reconcile, log, clock })
+  rollouts.subscribe((key) => controller.enqueue(key.slice(0, key.indexOf('/'))))
+
+  const stopExecutions = async (signal: AbortSignal): Promise<void> => {
+    await aborted(signal)
+    term.abort(new Error('this process is no longer the leader'))
+    await Promise.all([...executions.values()].map(({ ended }) => ended))
+  }
+  const all = group('rollouts', [{ name: 'running Rollouts', start: stopExecutions }, controller, rollouts])
+  // It has no `ready`, because it cannot sync with a server that predates the kind.
+  return { name: all.name, start: all.start }
+}
+
+/** Drops the plan of a finished Rollout, which may contain Secrets, and lets the object be deleted. */
+async function release(client: ApiClient, { metadata, spec }: Readonly<Rollout>, signal: AbortSignal): Promise<void> {
+  const { name, namespace = '', resourceVersion, finalizers = [] } = metadata
+  if (spec.sealedPlan === undefined && !finalizers.includes(ROLLOUT_FINALIZER)) return
+  const remaining = finalizers.filter((finalizer) => finalizer !== ROLLOUT_FINALIZER)
+  const body = { metadata: { resourceVersion, finalizers: remaining }, spec: { sealedPlan: null } }
+  await client.patch(Rollout, name, { namespace, type: 'merge', body, signal }).catch(ignoreApiError(404))
+}
