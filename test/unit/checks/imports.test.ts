@@ -62,7 +62,7 @@ const refused: readonly [string, string][] = [
   ['crds/unit.ts', '../lib/queue.ts'],
   ['lib/queue.ts', '../controllers/scheduler/plan.ts'],
   ['lib/client/client.ts', '../domain/workloads/startup.ts'],
-  ['lib/domain/operations/apply/apply.ts', '../../compose/apply.ts'],
+  ['bin/cli/objects/delete.ts', '../../compose/apply.ts'],
   ['controllers/scheduler/plan.ts', '../../node-agent/main.ts'],
   ['controllers/scheduler/plan.ts', '../../api-server/main.ts'],
   ['node-agent/units/plan.ts', '../../controllers/scheduler/plan.ts'],
