@@ -25,10 +25,12 @@ const KEY_LOCATION = { kind: Secret as Kind, ...KEY_SECRET }
 
 export function rolloutAdmission({ registry, authorizer }: Context): AdmissionPlugin {
   const isPrivileged = (author: Author | undefined): boolean => !author || mayRunRollouts(authorizer, author)
-  // A cancellation writes as the creator, and a change of the project's history could hide a failure.
+  const isOwner = ({ spec }: Rollout, author: Author | undefined): boolean =>
+    author?.user === spec.creator?.user || isPrivileged(author)
+  // A cancellation reverts in the creator's name.
   const requireCreator = (rollout: Rollout, author: Author | undefined): void => {
     const creator = rollout.spec.creator?.user
-    if (isFinished(rollout) || author?.user === creator || isPrivileged(author)) return
+    if (isFinished(rollout) || isOwner(rollout, author)) return
     throw rejection(Rollout, rollout, `until it ends, only ${creator} or a fleet administrator may change it`)
   }
   return {
@@ -48,7 +50,9 @@ export function rolloutAdmission({ registry, authorizer }: Context): AdmissionPl
         return
       }
       requireCreator(previous as Rollout, author)
-      rollout.spec = updateSpec(rollout, previous as Rollout, findRolloutKey(registry))
+      // The comparison of the steps would let others test their guesses of a Secret.
+      const key = isOwner(previous as Rollout, author) ? findRolloutKey(registry) : undefined
+      rollout.spec = updateSpec(rollout, previous as Rollout, key)
     },
     validateDelete: (object, { author }) => requireCreator(object as Rollout, author),
   }

@@ -244,7 +244,7 @@ function checkRequester({ user, secretName }: TokenHolder, find: FindBoundObject
 const identities = new WeakMap<TokenClaims, Identity>()
 
 function identityOf({ jti, 'kubernetes.io': holder }: TokenClaims): Identity {
-  const { namespace, serviceaccount, pod, node, requester } = holder
+  const { namespace, serviceaccount, pod, secret, node, requester } = holder
   const extra = {
     'authentication.kubernetes.io/credential-id': [`JTI=${jti}`],
     ...(pod && {
@@ -261,5 +261,6 @@ function identityOf({ jti, 'kubernetes.io': holder }: TokenClaims): Identity {
     uid: serviceaccount.uid,
     extra,
     ...(requester && { heldBy: requester }),
+    ...(secret && { boundSecret: secret }),
   }
 }

@@ -28,7 +28,7 @@ export function findCreator({ namespace, name, uid }: Metadata, find: FindObject
  * Whether the user's token or ServiceAccount was deleted. The expiry of a token and the end of its pod do not count,
  * because a Rollout is meant to outlast the job that has created it.
  */
-export function isRevoked({ user, uid, heldBy }: Identity, find: FindObject): boolean {
+export function isRevoked({ user, uid, heldBy, boundSecret }: Identity, find: FindObject): boolean {
   const findLive: FindObject = (...location) => {
     const object = find(...location)
     return object?.metadata.deletionTimestamp ? undefined : object
@@ -39,5 +39,7 @@ export function isRevoked({ user, uid, heldBy }: Identity, find: FindObject): bo
   }
   const account = serviceAccountOf(user)
   if (account === undefined || uid === undefined) return false
+  if (boundSecret && findLive(Secret, account.namespace, boundSecret.name)?.metadata.uid !== boundSecret.uid)
+    return true
   return findLive(ServiceAccount, account.namespace, account.name)?.metadata.uid !== uid
 }

@@ -55,7 +55,7 @@ export function addApply(program: Command, io: Io): void {
     'flotilla apply -f web.service',
     'flotilla apply -R -f units/ --dry-run',
     'flotilla apply -f shop/ --atomic --timeout 2m',
-    'flotilla apply --attach apply-x7k2p -n shop',
+    'flotilla apply --attach apply-3fa81c07 -n shop',
     'flotilla get unit web.service -o yaml | flotilla apply -f -',
     'flotilla apply -f compose.yaml --wait',
     'flotilla apply -f compose.yaml -f compose.prod.yaml --env-file prod.env -n shop --atomic',

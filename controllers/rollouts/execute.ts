@@ -12,10 +12,12 @@ import type { ApplyCommandOptions } from '../../lib/domain/operations/apply/appl
 import { describeFailure } from '../../lib/domain/operations/client/failure.ts'
 import { formatReference } from '../../lib/domain/operations/client/reference.ts'
 import { applyAndWait, TransactionFailure } from '../../lib/domain/operations/rollout/apply-and-wait.ts'
+import { describeRemedy } from '../../lib/domain/operations/rollout/remedy.ts'
 import { createSealer, KEY_SECRET } from '../../lib/domain/rollouts/seal.ts'
 import { isCanceled, isFinished, type Plan, type RolloutPhase } from '../../lib/domain/rollouts/state.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { connectAsCreator } from './creator-api.ts'
+import { remainingStartMs } from './plan.ts'
 import { createRecorder, type Recorder, writeStatus } from './recorder.ts'
 
 interface Context extends Pick<ControllerDeps, 'events'> {
@@ -32,8 +34,6 @@ interface Outcome {
   readonly result: readonly string[]
 }
 
-/** A forgotten Rollout must not deploy by surprise, as after an upgrade of controllers that did not know the kind. */
-const MAX_START_DELAY_MS = 3_600_000
 const MAX_NAMED_OBJECTS = 5
 const SUMMARIES = {
   Succeeded: 'the objects were applied, and nothing has failed',
@@ -64,17 +64,17 @@ export async function executeRollout({ name, namespace = '', uid }: Metadata, co
   const visible = unhealthy.filter((object) => object.namespace === namespace).map(formatReference)
   const cause = visible.length > 0 ? `${abbreviateList(visible, MAX_NAMED_OBJECTS)} was not healthy` : 'it has failed'
   const status = toFinalStatus(phase, context.interrupted.aborted ? 'it was canceled' : cause)
-  await recorder.finish(status, result)
+  // The cache can show the end, and stop this call, before the response arrives.
   recordEnd(rollout, status, context)
+  await recorder.finish(status, result)
 }
 
 function findRefusal(rollout: Readonly<Rollout>): string | undefined {
-  const { metadata, spec, status } = rollout
+  const { spec, status } = rollout
   if (status?.phase !== undefined) return undefined
   if (spec.sealedPlan === undefined) return "it requires Flotilla's own API server"
   if (isCanceled(rollout)) return 'it was canceled'
-  const isOverdue = Date.now() - Date.parse(metadata.creationTimestamp ?? '') > MAX_START_DELAY_MS
-  return isOverdue ? 'it did not start within an hour' : undefined
+  return remainingStartMs(rollout, Date.now()) <= 0 ? 'it did not start within an hour' : undefined
 }
 
 /** Undefined if the key does not fit. */
@@ -90,8 +90,8 @@ function open(rollout: Readonly<Rollout>, key: ApiObject, { client, signal }: Co
 
 async function endUnopened(rollout: Readonly<Rollout>, cause: string, context: Context): Promise<void> {
   const status = toFinalStatus(rollout.status?.sealedJournal === undefined ? 'Rejected' : 'RevertFailed', cause)
-  await writeStatus(context.client, rollout, { ...status, sealedJournal: null, sealedLog: null }, context.signal)
   recordEnd(rollout, status, context)
+  await writeStatus(context.client, rollout, { ...status, sealedJournal: null, sealedLog: null }, context.signal)
 }
 
 /** The version is a precondition, because a command withdraws a Rollout that is not accepted in time. */
@@ -115,7 +115,11 @@ async function run(rollout: Readonly<Rollout>, plan: Plan, recorder: Recorder, c
     if (error instanceof TransactionFailure) return { phase: error.outcome, result: error.messages }
     // The transaction could not begin or continue. Only the end of the creator's access makes that final.
     if (!isApiError(error, 401, 403)) throw error
-    return { phase: journal.record ? 'RevertFailed' : 'Rejected', result: [describeFailure(error)] }
+    const { changes = [], progress } = journal.record ?? {}
+    const remedies = changes.flatMap((change) => describeRemedy(change, error) ?? [])
+    const result = [describeFailure(error), ...remedies]
+    if (changes.length === 0 && !progress?.writing?.length) return { phase: 'Rejected', result }
+    return { phase: rollout.spec.onFailure === 'Keep' ? 'Failed' : 'RevertFailed', result }
   }
 }
 

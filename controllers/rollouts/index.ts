@@ -9,7 +9,7 @@ import { type ControllerDeps, createController, DONE, type Reconcile } from '../
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { isCanceled, isFinished } from '../../lib/domain/rollouts/state.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
-import { selectExpired, selectStarts } from './plan.ts'
+import { remainingStartMs, selectExpired, selectStarts } from './plan.ts'
 
 interface Options extends ControllerDeps {
   readonly client: ApiClient
@@ -32,6 +32,12 @@ export function createRollouts({ client, events, log, clock = systemClock }: Opt
   const executions = new Map<string | undefined, Execution>()
   const term = new AbortController()
 
+  const forget = (uid: string | undefined): void => {
+    executions.get(uid)?.stop.abort(new Error('the Rollout has ended'))
+    executions.delete(uid)
+    for (const namespace of rollouts.groups(namespaceOf).keys()) controller.enqueue(namespace)
+  }
+
   const start = ({ metadata }: Readonly<Rollout>): void => {
     const key = `${metadata.namespace}/${metadata.name}`
     const [interruption, stop] = [new AbortController(), childController(term.signal)]
@@ -40,33 +46,34 @@ export function createRollouts({ client, events, log, clock = systemClock }: Opt
         // Loaded on first use, because it includes much of the command line.
         const { executeRollout } = await import('./execute.ts')
         await executeRollout(metadata, { client, events, interrupted: interruption.signal, signal: stop.signal })
+        // It stays listed until the cache shows its end, or it would be started again.
       } catch (err) {
         if (!stop.signal.aborted) log.warn({ err, rollout: key }, 'failed to run the Rollout, will retry')
         await sleep(clock, RETRY_DELAY_MS, stop.signal)
+        forget(metadata.uid)
       }
-      stop.abort()
-      executions.delete(metadata.uid)
-      for (const namespace of rollouts.groups(namespaceOf).keys()) controller.enqueue(namespace)
     }
     executions.set(metadata.uid, { key, interruption, stop, ended: execute() })
   }
 
   const reconcile: Reconcile = async ({ name: namespace }, { signal }) => {
     const own = rollouts.inGroup(namespaceOf, namespace)
-    for (const rollout of selectStarts(own, new Set(executions.keys()))) start(rollout)
-    for (const [uid, { key, interruption, stop }] of executions) {
+    const nowMs = clock.now().getTime()
+    for (const rollout of selectStarts(own, new Set(executions.keys()), nowMs)) start(rollout)
+    for (const [uid, { key, interruption }] of executions) {
       const rollout = rollouts.get(key)
-      // Someone has removed the finalizer.
-      if (rollout === undefined || rollout.metadata.uid !== uid) stop.abort(new Error('the Rollout was deleted'))
+      if (rollout === undefined || rollout.metadata.uid !== uid || isFinished(rollout)) forget(uid)
       else if (isCanceled(rollout)) interruption.abort(new Error('interrupted'))
     }
     for (const rollout of own.filter(isFinished)) await release(client, rollout, signal)
-    const { expired, requeueAfterMs } = selectExpired(own, clock.now().getTime())
+    const { expired, requeueAfterMs } = selectExpired(own, nowMs)
     for (const { metadata } of expired)
       await client
         .delete(Rollout, metadata.name, { namespace, uid: metadata.uid ?? '', signal })
         .catch(ignoreApiError(404, 409))
-    return requeueAfterMs === undefined ? DONE : { requeueAfterMs }
+    const queued = own.filter((rollout) => !isFinished(rollout) && !executions.has(rollout.metadata.uid))
+    const delaysMs = [requeueAfterMs ?? [], queued.map((rollout) => remainingStartMs(rollout, nowMs))].flat()
+    return delaysMs.length === 0 ? DONE : { requeueAfterMs: Math.max(Math.min(...delaysMs), RETRY_DELAY_MS) }
   }
   const controller = createController({ name: 'rollouts', reconcile, log, clock })
   rollouts.subscribe((key) => controller.enqueue(key.slice(0, key.indexOf('/'))))

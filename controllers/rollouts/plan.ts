@@ -12,11 +12,24 @@ const HISTORY_LENGTH = 10
 /** A command must have time to read the result, unless that would let a namespace fill the store. */
 const GRACE = { ms: 600_000, maxLength: 100 }
 
+/** A forgotten Rollout must not deploy by surprise, as after an upgrade of controllers that did not know the kind. */
+const MAX_START_DELAY_MS = 3_600_000
+
+/** How much longer the Rollout may wait for its turn. */
+export function remainingStartMs({ metadata }: Stored, nowMs: number): number {
+  return Date.parse(metadata.creationTimestamp ?? '') + MAX_START_DELAY_MS - nowMs
+}
+
 /** `running` are the UIDs of the Rollouts of all namespaces that this process is executing. */
-export function selectStarts(rollouts: readonly Stored[], running: ReadonlySet<string | undefined>): Stored[] {
+export function selectStarts(
+  rollouts: readonly Stored[],
+  running: ReadonlySet<string | undefined>,
+  nowMs: number,
+): Stored[] {
   const unfinished = rollouts.filter((rollout) => !isFinished(rollout)).toSorted(byCreation)
-  // A canceled Rollout that has not begun only ends.
-  const needsNoTurn = (rollout: Stored): boolean => rollout.status?.phase !== undefined || isCanceled(rollout)
+  // A canceled or overdue Rollout that has not begun only ends.
+  const needsNoTurn = (rollout: Stored): boolean =>
+    rollout.status?.phase !== undefined || isCanceled(rollout) || remainingStartMs(rollout, nowMs) <= 0
   const active = unfinished.filter((rollout) => running.has(rollout.metadata.uid) || needsNoTurn(rollout))
   const starts = active.filter(({ metadata }) => !running.has(metadata.uid))
   for (const rollout of unfinished.filter((each) => !active.includes(each))) {

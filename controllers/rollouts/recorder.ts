@@ -29,12 +29,17 @@ const RETRY_DELAY_MS = 500
 /** Outlasts an outage. Rejects on abort, and if the server refuses the status. */
 export async function writeStatus(
   client: ApiClient,
-  { metadata: { name, namespace = '', uid } }: Readonly<Rollout>,
+  { metadata: { name, namespace = '', uid }, status: stored }: Readonly<Rollout>,
   status: StatusPatch,
   signal: AbortSignal,
 ): Promise<void> {
-  const body = { metadata: { uid }, status }
-  await retry(() => client.patch(Rollout, name, { namespace, subresource: 'status', type: 'merge', body, signal }), {
+  const body = [
+    // A merge patch of a status would also reach another Rollout with the same name.
+    { op: 'test', path: '/metadata/uid', value: uid },
+    ...(stored ? [] : [{ op: 'add', path: '/status', value: {} }]),
+    ...Object.entries(status).map(([field, value]) => ({ op: 'add', path: `/status/${field}`, value })),
+  ]
+  await retry(() => client.patch(Rollout, name, { namespace, subresource: 'status', type: 'json', body, signal }), {
     isRetryable: (error) => !(error instanceof ApiError) || isApiError(error, 429, 500, 503, 504, 507),
     delayMs: () => RETRY_DELAY_MS,
     signal,
@@ -55,11 +60,12 @@ export function createRecorder(
   let isLogDue = false
   let isFinished = false
   const inOrder = limiter(1)
+  const accepted = { ...rollout, status: {} }
 
   const write = async (status: StatusPatch): Promise<void> => {
     const count = entries.length
     const log = count > stored.entries && { sealedLog: sealer.seal('log', entries) }
-    if (log || Object.keys(status).length > 0) await writeStatus(client, rollout, { ...status, ...log }, signal)
+    if (log || Object.keys(status).length > 0) await writeStatus(client, accepted, { ...status, ...log }, signal)
     stored.entries = count
   }
   const writeLog = async (): Promise<void> => {

@@ -12,6 +12,8 @@ export interface Identity {
   readonly extra?: Readonly<Record<string, readonly string[]>> | undefined
   /** The user token behind this identity, also through impersonation or a requested ServiceAccount token. */
   readonly heldBy?: TokenHolder | undefined
+  /** The Secret to which a ServiceAccount's token is bound. */
+  readonly boundSecret?: { readonly name: string; readonly uid: string } | undefined
 }
 
 export interface Credential {

@@ -6,13 +6,13 @@ import { Conditions } from '../kind/metadata.ts'
 import { recordAt } from '../kind/record.ts'
 import { findStepErrors } from './steps.ts'
 
+/** The server leaves its nulls as they are, because only the schema of its own kind knows their meaning. */
+const RawObject = z.looseObject({}).meta({ nullable: true, 'x-kubernetes-preserve-unknown-fields': true })
+
 const Step = z.strictObject({
   name: z.string().min(1).max(63).describe('Unique within the Rollout.'),
   after: z.array(z.string()).optional().describe('Steps that must run first. Otherwise the order of the list applies.'),
-  apply: z
-    .array(z.record(z.string(), z.unknown()))
-    .optional()
-    .describe('The objects to apply. The server moves them to sealedPlan.'),
+  apply: z.array(RawObject).optional().describe('The objects to apply. The server moves them to sealedPlan.'),
 })
 
 const Command = z
@@ -44,6 +44,10 @@ const Creator = z
       })
       .optional()
       .describe('The user token behind the identity.'),
+    boundSecret: z
+      .strictObject({ name: z.string().describe('Name of the Secret.'), uid: z.string().describe('Its UID.') })
+      .optional()
+      .describe("The Secret to which a ServiceAccount's token is bound."),
     impersonatedBy: z.string().optional().describe('The user who impersonated this one.'),
   })
   .describe('Set by the server. Every request of the Rollout is authorized, admitted and audited as this user.')
@@ -98,9 +102,9 @@ export const Rollout = defineKind({
     { name: 'Age', type: 'date', jsonPath: '.metadata.creationTimestamp', description: 'Time since creation.' },
     { name: 'Message', type: 'string', jsonPath: '.status.message', description: 'The result.', priority: 1 },
   ],
-  recordCreator: (object, { user, groups, uid, extra, heldBy, impersonatedBy }) => {
+  recordCreator: (object, { user, groups, uid, extra, heldBy, boundSecret, impersonatedBy }) => {
     const spec = recordAt(object, 'spec')
-    const creator = { user, groups, uid, extra, heldBy, impersonatedBy }
+    const creator = { user, groups, uid, extra, heldBy, boundSecret, impersonatedBy }
     if (spec) object.spec = { ...spec, creator: JSON.parse(JSON.stringify(creator)) }
   },
   check: (object, previous): Violation[] => {

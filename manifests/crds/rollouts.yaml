@@ -75,8 +75,9 @@ spec:
                         type: array
                         items:
                           type: object
-                          additionalProperties:
-                            x-kubernetes-preserve-unknown-fields: true
+                          properties: {}
+                          nullable: true
+                          x-kubernetes-preserve-unknown-fields: true
                     required:
                       - name
                   description: Each step starts once the objects of the earlier ones are healthy.
@@ -183,6 +184,19 @@ spec:
                       required:
                         - user
                         - secretName
+                    boundSecret:
+                      description: The Secret to which a ServiceAccount's token is bound.
+                      type: object
+                      properties:
+                        name:
+                          type: string
+                          description: Name of the Secret.
+                        uid:
+                          type: string
+                          description: Its UID.
+                      required:
+                        - name
+                        - uid
                     impersonatedBy:
                       description: The user who impersonated this one.
                       type: string

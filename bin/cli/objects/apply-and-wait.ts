@@ -1,23 +1,30 @@
 /** `flotilla apply --wait` and `--atomic`. The server runs an atomic apply as a Rollout, if it can. */
+
+import { randomBytes } from 'node:crypto'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
-import type { Metadata } from '../../../crds/kind/kind.ts'
+import type { Rollout } from '../../../crds/rollout/rollout.ts'
 import { findStepErrors, MAX_PLAN_BYTES } from '../../../crds/rollout/steps.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { ROLLOUTS } from '../../../lib/client/resources.ts'
 import type { Manifest, ManifestError } from '../../../lib/domain/manifests/manifest-text.ts'
 import type { ApplyCommandOptions } from '../../../lib/domain/operations/apply/apply.ts'
+import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
+import { describeFailure } from '../../../lib/domain/operations/client/failure.ts'
 import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
-import { createObject, deleteObject } from '../../../lib/domain/operations/client/objects.ts'
+import { deadlineAfter } from '../../../lib/domain/operations/client/follow.ts'
+import { createObject, type Draft, readObjectIfExists } from '../../../lib/domain/operations/client/objects.ts'
 import { hasPermission, permissionFor } from '../../../lib/domain/operations/client/permissions.ts'
 import { isObjectFormat } from '../../../lib/domain/operations/client/render.ts'
+import { retryTransient } from '../../../lib/domain/operations/client/retry.ts'
+import { isTransientError } from '../../../lib/domain/operations/client/watch.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
-import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import type { Session } from '../client/session.ts'
 import { withInterruption } from '../terminal/io.ts'
 import { followRollout } from './follow-rollout.ts'
 
-/** The controllers may be down, busy, or of an earlier release than the server. */
-const ACCEPT_TIMEOUT_MS = 5_000
+const NAME_BYTES = 4
+/** Long enough for a server to restart. */
+const LOOKUP_TIMEOUT_MS = 60_000
 
 export async function deployManifests(
   session: Session,
@@ -53,18 +60,39 @@ async function runOnServer(
   if (Buffer.byteLength(toJson(spec.steps)) > MAX_PLAN_BYTES) return `it has more than ${MAX_PLAN_BYTES} bytes`
 
   const ofObject = manifests.find(({ object }) => object.metadata.namespace)?.object.metadata.namespace
+  let refusal = 'you may not create, patch and delete rollouts, and get rollouts/log'
   // The apply may create its own namespace.
   for (const namespace of new Set([ofObject ?? session.api.namespace, session.api.namespace, 'default'])) {
     if (!(await mayFollow(session, namespace))) continue
-    // The request outlasts Ctrl-C, which must then cancel the Rollout.
-    const draft = { metadata: { generateName: 'apply-', namespace }, spec }
-    const rollout = await createObject(session.api, ROLLOUTS, draft).catch(ignoreApiError(403, 404))
+    const metadata = { name: `apply-${randomBytes(NAME_BYTES).toString('hex')}`, namespace }
+    const rollout = await createRollout(session, { metadata, spec }).catch((error: unknown) => {
+      if (!isApiError(error, 400, 403, 404, 413, 422, 500)) throw error
+      if (error.code !== 404) refusal = `its Rollout was refused: ${error.message}`
+    })
     if (rollout === undefined) continue
-    const withdraw = (elapsedMs: number) => withdrawIfOverdue(session, rollout.metadata, elapsedMs)
-    const hasRun = await followRollout(session, rollout.metadata, { interrupted, withdraw })
-    return hasRun ? undefined : 'no controller has accepted its Rollout; see "flotilla status"'
+    if (await followRollout(session, rollout.metadata, interrupted)) return undefined
+    if (interrupted.aborted) throw new CommandFailure(['interrupted', 'nothing was changed'])
+    return 'no controller has accepted its Rollout; see "flotilla status"'
   }
-  return 'you may not create and patch rollouts, and get rollouts/log'
+  return refusal
+}
+
+/** A failed request may have stored the Rollout, which then runs. It also outlasts Ctrl-C, which must cancel it. */
+async function createRollout({ api }: Session, draft: Draft<Rollout> & Pick<Rollout, 'metadata'>): Promise<Rollout> {
+  const { name, namespace } = draft.metadata
+  try {
+    return await createObject(api, ROLLOUTS, draft)
+  } catch (error) {
+    if (!isTransientError(error)) throw error
+    const signal = new AbortController().signal
+    const read = () => readObjectIfExists(api, ROLLOUTS, name, { namespace })
+    const stored = await retryTransient(signal, read, { untilMs: deadlineAfter(LOOKUP_TIMEOUT_MS) }).catch(() => {
+      const hint = `the server may still run the apply; check with: flotilla apply --attach ${name} -n ${namespace}`
+      throw new CommandFailure([describeFailure(error), hint])
+    })
+    if (stored === undefined) throw error
+    return stored
+  }
 }
 
 function toSpec({ api }: Session, manifests: readonly Manifest[], options: ApplyCommandOptions) {
@@ -86,17 +114,4 @@ async function mayFollow(session: Session, namespace: string): Promise<boolean> 
   ]
   const allowed = await Promise.all(permissions.map((permission) => hasPermission(session, permission)))
   return allowed.every(Boolean)
-}
-
-/** A controller accepts a Rollout by changing it, so the precondition decides who runs the apply. */
-async function withdrawIfOverdue({ api }: Session, created: Metadata, elapsedMs: number): Promise<boolean> {
-  if (elapsedMs < scaledTimeout(ACCEPT_TIMEOUT_MS)) return false
-  const { name, namespace, uid, resourceVersion } = created
-  try {
-    await deleteObject(api, ROLLOUTS, name, { namespace, preconditions: { uid, resourceVersion } })
-    return true
-  } catch (error) {
-    if (isApiError(error, 404, 409)) return false
-    throw error
-  }
 }

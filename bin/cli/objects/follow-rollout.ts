@@ -1,19 +1,24 @@
 /** Prints the output of a Rollout until it ends, and passes on Ctrl-C. */
+
+import { ROLLOUT_FINALIZER } from '../../../crds/keys/workloads.ts'
 import type { Metadata } from '../../../crds/kind/kind.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { objectPath, ROLLOUTS } from '../../../lib/client/resources.ts'
 import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
 import { follow } from '../../../lib/domain/operations/client/follow.ts'
-import { callRoute, patchObject, type Route, readObject } from '../../../lib/domain/operations/client/objects.ts'
+import {
+  callRoute,
+  deleteObject,
+  patchObject,
+  type Route,
+  readObject,
+} from '../../../lib/domain/operations/client/objects.ts'
 import { isFinalPhase, type LogPage } from '../../../lib/domain/rollouts/state.ts'
+import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import type { Session } from '../client/session.ts'
 
-export interface Following {
-  /** Cancels the Rollout, which is still followed to its end. Without it, Ctrl-C only detaches. */
-  readonly interrupted?: AbortSignal
-  /** Called while no controller has accepted the Rollout. Ends the wait by returning true. */
-  readonly withdraw?: (elapsedMs: number) => Promise<boolean>
-}
+/** The controllers may be down, busy, or of an earlier release than the server. */
+const ACCEPT_TIMEOUT_MS = 5_000
 
 /** `flotilla apply --attach`. */
 export async function attachToRollout(session: Session, word: string): Promise<void> {
@@ -23,11 +28,14 @@ export async function attachToRollout(session: Session, word: string): Promise<v
   await followRollout(session, metadata)
 }
 
-/** Resolves with false if it was withdrawn. Rejects with the explanation of a failure. */
+/**
+ * Rejects with the explanation of a failure. Only its creator passes `interrupted`, which then cancels the Rollout;
+ * otherwise Ctrl-C detaches. The creator also withdraws one that no controller accepts, and gets false.
+ */
 export async function followRollout(
   session: Session,
   { name, namespace, uid }: Metadata,
-  { interrupted, withdraw }: Following = {},
+  interrupted?: AbortSignal,
 ): Promise<boolean> {
   const { api, out } = session
   const signal = interrupted ? new AbortController().signal : session.signal
@@ -37,6 +45,14 @@ export async function followRollout(
   const result: string[] = []
   let printed = 0
   let isCanceled = false
+  let isWithdrawing = false
+  // A controller accepts a Rollout by adding a finalizer, so the precondition decides who runs the apply.
+  const withdraw = async (): Promise<void> => {
+    const { metadata, status } = await readObject(api, ROLLOUTS, name, { namespace })
+    const { resourceVersion, finalizers = [] } = metadata
+    isWithdrawing = status?.phase === undefined && !finalizers.includes(ROLLOUT_FINALIZER)
+    if (isWithdrawing) await deleteObject(api, ROLLOUTS, name, { namespace, preconditions: { uid, resourceVersion } })
+  }
   const read = async (): Promise<LogPage | undefined> => {
     if (interrupted?.aborted && !isCanceled) {
       await patchSpec({ canceled: true }).catch(ignoreApiError(404))
@@ -56,7 +72,14 @@ export async function followRollout(
           else if (to === 'stderr') out.note(text)
           else if (to === 'result') result.push(text)
         if (isFinalPhase(page.phase)) return page
-        return page.phase === undefined && (await withdraw?.(elapsedMs)) ? 'withdrawn' : undefined
+        isWithdrawing = false
+        const isOverdue = interrupted && (interrupted.aborted || elapsedMs >= scaledTimeout(ACCEPT_TIMEOUT_MS))
+        if (page.phase === undefined && isOverdue) await withdraw().catch(ignoreApiError(404, 409))
+        return undefined
+      },
+      onDeleted: () => {
+        if (!isWithdrawing) throw new Error(`rollout/${namespace}/${name} was deleted, which cancels it`)
+        return 'withdrawn'
       },
       continuation: {
         follow: `flotilla apply --attach ${name} -n ${namespace}`,

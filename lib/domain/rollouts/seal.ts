@@ -47,7 +47,7 @@ export function createSealer(keySecret: ApiObject, { uid = '' }: Metadata): Seal
   }
 }
 
-/** It differs between users and namespaces, so nobody can test a guess against the digest of another's plan. */
+/** It differs between scopes, so nobody can test a guess against the digest of another's plan. */
 export function digestFor(keySecret: ApiObject, scope: readonly (string | undefined)[], value: unknown): string {
   const hmac = createHmac('sha256', deriveKey(keySecret, 'digest'))
   return hmac.update(canonicalJson([scope, value])).digest('base64url')

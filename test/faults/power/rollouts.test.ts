@@ -89,7 +89,7 @@ test('a closed terminal, which can send SIGHUP twice, leaves one version', async
 test('another server continues when the leader loses power', async () => {
   const { spec } = await fleet.admin.get(Lease, CONTROLLERS_LEASE, { namespace: 'default' })
   const leader = HOSTS.find((host) => spec?.holderIdentity?.startsWith(host))
-  assert.ok(leader, spec?.holderIdentity)
+  assert.ok(leader, String(spec?.holderIdentity))
   const other = HOSTS.find((host) => host !== leader) ?? ''
   const versions = ['good', 'bad']
   await Promise.all(versions.map((version) => deployOld(`cut-${version}`, other)))

@@ -1,4 +1,4 @@
-// deadline: 180 s
+// deadline: 240 s
 /** Rollouts: the server finishes or reverts an atomic apply, in the name of its creator. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -96,6 +96,9 @@ test('the command runs the apply itself if no controller accepts the Rollout', a
   try {
     const { stderr } = await apply(0, '--atomic --min-ready 0', config('a', {}, 'alone'))
     assert.match(stderr, 'nothing reverts this apply if the command is killed, because no controller')
+    const interrupted = startApply('--atomic', [config('b', {}, 'alone')])
+    await waitForRollout('alone', () => true)
+    assert.match((await interrupted.interrupt()).stderr, 'interrupted\nnothing was changed')
     assert.equal((await fleet.admin.list(Rollout, { namespace: 'alone' })).items, [])
   } finally {
     fleet.startControllers()
@@ -215,6 +218,11 @@ test("a tenant cannot read, steer or borrow an administrator's Rollout in their 
 
   assert.is((await kubectl('delete rollout/admin -n shared')).code, 0)
   assert.equal([await read('deployment/web -n shared'), await read('unit/hidden.service')], [undefined, undefined])
+
+  const ended = rollout('ended', 'shared', { minReady: '0', steps: oneStep(config('guessed', { word: 'right' })) })
+  await apply(0, '', ended)
+  await waitForEnd('shared', 'ended')
+  assert.match((await kubectl(`apply -f ${saveObjects(ended)}`, bob)).stderr, 'its plan cannot be changed')
 })
 
 test("once its creator's access is revoked, a Rollout writes nothing more, and becomes a problem", async () => {
@@ -227,6 +235,36 @@ test("once its creator's access is revoked, a Rollout writes nothing more, and b
   assert.match((await flotilla('status -n revoked')).stdout, 'the revert is incomplete')
   const { stderr } = await flotilla('apply --attach last -n revoked')
   assert.match(stderr, /access of eve was revoked[\s\S]*flotilla delete deployment\/web -n revoked/)
+})
+
+test("deleting the Secret of a ServiceAccount's token also ends its Rollout", async () => {
+  const annotations = { 'kubernetes.io/service-account.name': 'ci' }
+  const metadata = { name: 'ci', namespace: 'account', annotations }
+  const secret = { ...core('Secret', 'ci'), metadata, type: 'kubernetes.io/service-account-token' }
+  await apply(0, '', core('Namespace', 'account'), core('ServiceAccount', 'ci', {}, 'account'))
+  await apply(0, '', secret)
+  await kubectl('create rolebinding ci -n account --clusterrole edit --serviceaccount account:ci')
+  const token = atob(await until(async () => (await read('secret/ci -n account')).data?.token, { what: 'the token' }))
+  const user = readFileSync(await createTenant('template', 'account', 'view'), 'utf8')
+  const kubeconfig = saveFile(user.replace(/(token"?: "?)[^\s"]+/, `$1${token}`))
+  const file = saveObjects(rollout('last', 'account', { steps: oneStep(stuck('account')) }))
+  assert.is((await kubectl(`create -f ${file}`, kubeconfig)).stderr, '')
+  await waitForRollout('account', isWaiting)
+  await flotilla('delete secret/ci -n account')
+  assert.is((await waitForEnd('account', 'last')).status?.phase, 'RevertFailed')
+})
+
+test('a webhook that refuses everything does not block its own revert', async () => {
+  const rules = [{ apiGroups: ['flotilla.dev'], apiVersions: ['*'], operations: ['*'], resources: ['*/*'] }]
+  const clientConfig = { service: { namespace: 'default', name: 'missing' } }
+  const webhooks = [
+    { name: 'all.example.org', rules, clientConfig, sideEffects: 'None', admissionReviewVersions: ['v1'] },
+  ]
+  const configuration = core('ValidatingWebhookConfiguration', 'broken', { webhooks })
+  const objects = [{ ...configuration, apiVersion: 'admissionregistration.k8s.io/v1' }, stuck('default')]
+  const { stderr } = await apply(1, '--atomic --timeout 2s', ...objects)
+  assert.not.match(stderr, 'nothing reverts')
+  assert.is(await read('validatingwebhookconfiguration/broken'), undefined)
 })
 
 test('the Rollouts of a project run one at a time', async () => {

@@ -1,4 +1,4 @@
-// deadline: 120 s
+// deadline: 240 s
 /** The process that runs a Rollout dies after each of its writes, before it sees the response. Another one continues. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'

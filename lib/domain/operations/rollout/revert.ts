@@ -266,14 +266,17 @@ async function findUse(context: Context, change: Change): Promise<string | undef
 
 async function findAutoscaling(context: Context, change: Change, current: ApiObject): Promise<Autoscaling> {
   if (specOf(current).replicas === specOf(change.after).replicas) return 'none'
-  const autoscaler = (await listAutoscalers(context, change.namespace)).find(({ spec }) => {
+  const scalesIt = ({ spec }: ApiObject): boolean => {
     const target = recordAt(spec, 'scaleTargetRef')
     return target?.kind === change.type.kind && target.name === change.name
-  })
+  }
+  const created = context.transaction.changes
+    .filter((each) => isAutoscaler(each) && !each.before && each.namespace === (change.namespace ?? UNITS_NAMESPACE))
+    .map(({ after }) => after)
+  // An earlier process may already have deleted a new one.
+  const autoscaler = [...(await listAutoscalers(context, change.namespace)), ...created].find(scalesIt)
   if (autoscaler === undefined) return 'none'
-  const { changes } = context.transaction
-  const isNew = changes.some(({ before, after }) => !before && after.metadata.uid === autoscaler.metadata.uid)
-  return isNew ? 'removed' : 'kept'
+  return created.some(({ metadata }) => metadata.uid === autoscaler.metadata.uid) ? 'removed' : 'kept'
 }
 
 async function listAutoscalers(

@@ -20,12 +20,13 @@ import {
   type TypeLookup,
 } from '../apply/apply.ts'
 import { CommandFailure } from '../client/command-failure.ts'
+import { readObjectIfExists } from '../client/objects.ts'
 import { hasPermission } from '../client/permissions.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import type { ApiSession } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import type { Client } from '../workloads/members.ts'
-import { type Change, isDefinition } from './change.ts'
+import { type Change, isDefinition, keyOf } from './change.ts'
 import { snapshotObjects } from './definitions.ts'
 import type { Reader } from './readers.ts'
 import type { Regressions } from './regressions.ts'
@@ -46,6 +47,8 @@ export interface Baseline {
 export interface Progress {
   hasBaseline?: boolean
   completedSteps?: number
+  /** The keys of the objects that are being written. */
+  writing?: readonly string[]
   /** The deadline of the current wait, in Unix milliseconds. */
   wait?: { readonly name: string; readonly untilMs: number }
   /** Why it is being reverted. */
@@ -220,15 +223,22 @@ export async function applyAll(transaction: Transaction, manifests: readonly Man
     changes.push({ ...possible, revision: isAsPlanned ? plan.revision : undefined })
     return outcome
   }
-  // After a crash, the stored plan tells which objects may have been written.
-  await transaction.checkpoint()
-  for (const batch of splitIntoBatches(manifests.filter((each) => !applied.has(each))))
+  const pending = manifests.filter((each) => !applied.has(each))
+  const changing = pending.flatMap((each) => planned.get(each) ?? []).filter((plan) => !isUnchanged(plan))
+  if (changing.length > 0) await recordIntent(transaction, changing)
+  for (const batch of splitIntoBatches(pending))
     await mapConcurrentlyInOrder(batch, CONCURRENCY, write, async (outcome) => {
       if (outcome?.isFailed) failures.push(...outcome.notes)
       else if (outcome) await printOutcome(session, outcome, options)
     })
   if (hasFailed) throw new CommandFailure(failures)
   session.signal.throwIfAborted()
+  if (changing.length > 0) await recordIntent(transaction, [])
+}
+
+/** After a crash, this tells which objects may have been written. */
+async function recordIntent(transaction: Transaction, plans: readonly Change[]): Promise<void> {
+  transaction.progress.writing = plans.map(keyOf)
   await transaction.checkpoint()
 }
 
@@ -238,18 +248,22 @@ async function recordSnapshots(transaction: Transaction, definition: Change): Pr
   await transaction.checkpoint()
 }
 
-/** Finds the writes that a previous process has made, but not recorded: those objects now match their manifests. */
-export async function recoverWrites(transaction: Transaction): Promise<void> {
-  const { writeSession, types, options, planned, applied, changes } = transaction
-  for (const [manifest, plan] of planned) {
-    if (applied.has(manifest) || isUnchanged(plan)) continue
-    const outcome = await applyItem(writeSession, types, manifest, { ...options, dryRun: true })
-    if (isTransientError(outcome.error)) throw outcome.error
-    const repeated = changeOf(outcome)
-    if (repeated?.before === undefined || !isUnchanged(repeated)) continue
-    const change = { ...plan, after: repeated.before }
-    applied.set(manifest, change)
-    changes.push(change)
+/** Records the writes that a previous process may have made. They are still repeated, unless the apply is reverted. */
+export async function recoverWrites({ writeSession, planned, changes, progress }: Transaction): Promise<void> {
+  const { api, signal } = writeSession
+  const recorded = new Set(changes.map(keyOf))
+  const isInDoubt = (plan: Change): boolean =>
+    progress.writing?.includes(keyOf(plan)) === true && !recorded.has(keyOf(plan))
+  for (const plan of [...planned.values()].filter(isInDoubt)) {
+    const { type, namespace, name, before } = plan
+    const assumeWritten = (error: unknown): ApiObject => {
+      if (!isApiError(error, 403, 500)) throw error
+      return plan.after
+    }
+    const current = await readObjectIfExists(api, type, name, { namespace, signal }).catch(assumeWritten)
+    if (current === undefined || (before && hasSameContent(before, current))) continue
+    // A new object differs from its dry run by what the server generates.
+    changes.push({ ...plan, after: before ? plan.after : current, isUncertain: true })
   }
 }
 
