@@ -7,8 +7,7 @@ import { LAST_APPLIED } from '../../crds/kubernetes/well-known-keys.ts'
 import type { RolloutSpec } from '../../crds/rollout/rollout.ts'
 import { MAX_PLAN_BYTES } from '../../crds/rollout/steps.ts'
 import { createKeySecret, createSealer, digestFor, KEY_SECRET } from '../../lib/domain/rollouts/seal.ts'
-import { isFinished, type Plan } from '../../lib/domain/rollouts/state.ts'
-import { toJson } from '../../lib/encoding/json.ts'
+import { isFinished, measurePlan, type Plan } from '../../lib/domain/rollouts/state.ts'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'
 import { mayRunRollouts } from '../auth/rollouts.ts'
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
@@ -75,7 +74,7 @@ async function ensureKey(registry: Registry): Promise<ApiObject> {
 function sealPlan(rollout: Rollout, key: ApiObject): RolloutSpec {
   const { metadata } = rollout
   const { command, steps, ...settings } = rollout.spec
-  const bytes = Buffer.byteLength(toJson(steps))
+  const bytes = measurePlan(rollout.spec)
   if (bytes > MAX_PLAN_BYTES)
     throw entityTooLarge(`the steps have ${bytes} bytes, and the limit is ${MAX_PLAN_BYTES}; use several Rollouts`)
   const plan: Plan = { steps, command }

@@ -3,13 +3,14 @@
 import { isDeepStrictEqual } from 'node:util'
 import { namespaceName } from '../../lib/domain/compose/names.ts'
 import { isDryRun } from '../../lib/domain/operations/apply/apply.ts'
+import { describeProjectRemedy } from '../../lib/domain/operations/compose/deploy.ts'
+import { ProjectError } from '../../lib/domain/operations/compose/error.ts'
 import type { Session } from '../cli/client/session.ts'
 import { executePlan, type ReviewedPlan } from './deploy/execute.ts'
-import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
+import { type DeployOptions, type Operation, runOperation } from './deploy/operation.ts'
 import { prepareProject } from './deploy/prepare.ts'
 import { reviewPlan } from './deploy/rollout-review.ts'
 import { selectServices, withScale } from './deploy/selection.ts'
-import { ProjectError } from './error.ts'
 import { findDockerProblem } from './images/docker.ts'
 import { type PreparedImages, prepareImages } from './images/index.ts'
 import { readPins, toPinnedReferences } from './images/pin-record.ts'
@@ -31,11 +32,9 @@ export async function applyLoadedProject(
   options: DeployOptions,
 ): Promise<void> {
   const project = withScale(loaded, options)
-  const settings = { projectName: project.name, options, remedy: 'the next apply continues from here' }
-  await runOperation(session, settings, async (operation) => {
-    const prepared = await lockAndPrepare(operation, () => prepareWithImages(operation, project))
-    return await executePlan(operation, prepared)
-  })
+  const prepare = (operation: Operation) => prepareWithImages(operation, project)
+  const remedy = describeProjectRemedy({ isRollback: false })
+  await runOperation(session, { projectName: project.name, options, remedy, prepare, execute: executePlan })
 }
 
 /** A build takes long, so the checks run before it, and again with its result. */

@@ -1,8 +1,8 @@
 /** Runs `docker compose config`, which needs no Docker daemon. */
 
 import { parse } from 'yaml'
+import { ProjectError } from '../../lib/domain/operations/compose/error.ts'
 import { type CommandResult, run } from '../../lib/os/command.ts'
-import { ProjectError } from './error.ts'
 import type { ComposeCommand } from './program.ts'
 import { ComposeConfig } from './schema.ts'
 

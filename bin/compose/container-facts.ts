@@ -4,9 +4,14 @@ import { posix } from 'node:path'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { type FileAccess, readFileOwners } from '../../crds/kubernetes/docker-mounts.ts'
 import { DOCKER_CONTAINERS } from '../../crds/machine/agent-features.ts'
+import {
+  isServiceWorkload,
+  type ProjectState,
+  podAnnotations,
+  podSpec,
+} from '../../lib/domain/operations/compose/state.ts'
 import type { MachineInfo } from '../../lib/domain/server-api/fleet-info.ts'
 import { ENFORCE_LABEL } from '../../lib/domain/workloads/pod-security.ts'
-import { isServiceWorkload, type ProjectState, podAnnotations, podSpec } from './deploy/state.ts'
 import { DEFAULT_DIRECTORY } from './mapping/file-access.ts'
 import type { ContainerFacts } from './mapping/input.ts'
 

@@ -5,10 +5,10 @@ import { childController } from '../../lib/async/abort.ts'
 import { PODS } from '../../lib/client/resources.ts'
 import { follow } from '../../lib/domain/operations/client/follow.ts'
 import { listObjects, type ObjectList } from '../../lib/domain/operations/client/objects.ts'
+import { ProjectError } from '../../lib/domain/operations/compose/error.ts'
 import type { Listed } from '../../lib/domain/operations/rollout/references.ts'
 import type { Session } from '../cli/client/session.ts'
 import { type DeleteOptions, deleteTargets, shouldWait } from '../cli/objects/delete.ts'
-import { ProjectError } from './error.ts'
 import { describeUnstoppable } from './lost-machines.ts'
 
 /** A machine is found lost only after many seconds, so more frequent checks gain nothing. */

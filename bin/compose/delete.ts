@@ -6,6 +6,16 @@ import { isApiError } from '../../lib/client/api-error.ts'
 import { CLAIMS, NAMESPACES, PODS } from '../../lib/client/resources.ts'
 import { listObjects } from '../../lib/domain/operations/client/objects.ts'
 import { hasPermission, permissionFor, requirePermissions } from '../../lib/domain/operations/client/permissions.ts'
+import { ProjectError } from '../../lib/domain/operations/compose/error.ts'
+import { withProjectLock } from '../../lib/domain/operations/compose/lock.ts'
+import { listServicePods } from '../../lib/domain/operations/compose/service-state.ts'
+import {
+  isServiceWorkload,
+  objectsOf,
+  type ProjectState,
+  readProjectState,
+  serviceName,
+} from '../../lib/domain/operations/compose/state.ts'
 import { findDependents } from '../../lib/domain/operations/rollout/cascade.ts'
 import type { Listed } from '../../lib/domain/operations/rollout/references.ts'
 import { isOnLostMachine } from '../../lib/domain/workloads/pod-state.ts'
@@ -19,18 +29,14 @@ import { deleteWorkloads } from './delete-workloads.ts'
 import { listDeclaredServices } from './deploy/declared-services.ts'
 import { type DeletionRequest, describeRemaining, listWorkloads, planDeletion } from './deploy/deletion.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
-import { isServiceWorkload, objectsOf, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
-import { ProjectError } from './error.ts'
 import { describeClaims } from './fleet-facts.ts'
 import { deletePins, readPins } from './images/pin-record.ts'
-import { withProjectLock } from './lock.ts'
 import { describeUnstoppable } from './lost-machines.ts'
 import { EMPTY_FLEET } from './mapping/input.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
 import { createReporter } from './report.ts'
 import { isHistory, readHistory } from './revisions/store.ts'
 import type { ComposeProject, ProjectOutline } from './schema.ts'
-import { listServicePods } from './service-state.ts'
 import { translateProject } from './translate.ts'
 import { deleteByUid, withStopTimeout } from './writes.ts'
 

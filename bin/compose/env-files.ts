@@ -8,10 +8,10 @@ import { readFile, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join, resolve } from 'node:path'
 import { isRecord, recordAt } from '../../crds/kind/record.ts'
+import { ProjectError } from '../../lib/domain/operations/compose/error.ts'
 import { decodeTextLeniently, isUtf16 } from '../../lib/encoding/text-encoding.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { readUnresolved } from './config.ts'
-import { ProjectError } from './error.ts'
 import type { ComposeCommand } from './program.ts'
 
 const QUOTED_VALUE_OR_BARE_CR = /^([ \t]*(?:export +)?[\w.-]+[ \t]*[=:][ \t]*(?:"(?:[^"\\]|\\.)*"|'[^']*'))|\r(?!\n)/gm

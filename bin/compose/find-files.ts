@@ -4,9 +4,9 @@ import { existsSync, realpathSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, relative, resolve } from 'node:path'
 import { isWithin } from '../../lib/domain/compose/names.ts'
+import { ProjectError } from '../../lib/domain/operations/compose/error.ts'
 import { readVariables } from './config.ts'
 import { listDefaultEnvFiles, listEnvFlags, readEnvFile } from './env-files.ts'
-import { ProjectError } from './error.ts'
 import type { ComposeCommand } from './program.ts'
 
 export interface FileOptions {

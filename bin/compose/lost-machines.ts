@@ -2,9 +2,9 @@
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { suggestRecovery } from '../../lib/domain/operations/client/lost-machine.ts'
+import { listContainers, type ServiceContainer } from '../../lib/domain/operations/compose/service-state.ts'
+import { serviceName } from '../../lib/domain/operations/compose/state.ts'
 import { mayFailOver } from '../../lib/domain/workloads/compose-failover.ts'
-import { serviceName } from './deploy/state.ts'
-import { listContainers, type ServiceContainer } from './service-state.ts'
 
 export function findLostMachine(containers: readonly ServiceContainer[]): string | undefined {
   return containers.find(({ state }) => state === 'unknown')?.pod?.spec.nodeName

@@ -1,7 +1,7 @@
 /** Finds Docker Compose on the user's host. */
 
+import { ProjectError } from '../../lib/domain/operations/compose/error.ts'
 import { isProgramMissing, run } from '../../lib/os/command.ts'
-import { ProjectError } from './error.ts'
 
 /** The argv prefix that runs Compose. */
 export type ComposeCommand = readonly [program: string, ...args: string[]]

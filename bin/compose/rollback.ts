@@ -1,24 +1,22 @@
 /** `flotilla compose rollback`: returns a whole project to its previous apply, without that apply's files. */
 
+import { describeProjectRemedy } from '../../lib/domain/operations/compose/deploy.ts'
+import { ProjectError } from '../../lib/domain/operations/compose/error.ts'
+import { PROJECT_TYPES, readProjectState } from '../../lib/domain/operations/compose/state.ts'
 import type { Session } from '../cli/client/session.ts'
 import { checkDetachments, warnOfMovedMounts } from './data/check.ts'
 import { executePlan, type ReviewedPlan } from './deploy/execute.ts'
-import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
+import { type DeployOptions, type Operation, runOperation } from './deploy/operation.ts'
 import { findProblems, hasChanges } from './deploy/prepare.ts'
 import { reviewPlan } from './deploy/rollout-review.ts'
-import { PROJECT_TYPES, readProjectState } from './deploy/state.ts'
-import { ProjectError } from './error.ts'
-import { restorePins } from './images/pin-record.ts'
+import { planRestoredPins, readPins } from './images/pin-record.ts'
 import { checkSources, listServices, planRollback, warnOfStoppedServices } from './revisions/plan.ts'
 import { findRollbackTarget, type Revision } from './revisions/revision.ts'
 import { readHistory } from './revisions/store.ts'
 
 export async function rollbackProject(session: Session, projectName: string, options: DeployOptions): Promise<void> {
-  const settings = { projectName, options, remedy: 'another rollback continues from here' }
-  await runOperation(session, settings, async (operation) => {
-    const prepared = await lockAndPrepare(operation, () => prepareRollback(operation))
-    return await executePlan(operation, prepared)
-  })
+  const remedy = describeProjectRemedy({ isRollback: true })
+  await runOperation(session, { projectName, options, remedy, prepare: prepareRollback, execute: executePlan })
 }
 
 /** A tenant can edit the record, and an administrator may be the one who applies it. */
@@ -55,7 +53,7 @@ async function prepareRollback(operation: Operation): Promise<ReviewedPlan> {
   // A failed apply may have changed nothing but the history.
   const isChanging = hasChanges(transaction, plan) || history.unfinished !== undefined
   const { warnings, machines } = await reviewPlan(transaction, plan)
-  const images = { record: () => restorePins(transaction.session, state.namespace, restored.objects) }
+  const images = { pins: planRestoredPins(await readPins(transaction.session, state.namespace), restored.objects) }
   return {
     plan,
     restored,

@@ -6,11 +6,11 @@ import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { JOBS, PODS, type ResourceType } from '../../lib/client/resources.ts'
 import { follow, readerOf } from '../../lib/domain/operations/client/follow.ts'
 import { type DeleteOptions, deleteObject, type WriteOptions } from '../../lib/domain/operations/client/objects.ts'
+import { ProjectError } from '../../lib/domain/operations/compose/error.ts'
+import { podSpec } from '../../lib/domain/operations/compose/state.ts'
 import type { Client } from '../../lib/domain/operations/workloads/members.ts'
 import { isTerminal } from '../../lib/domain/workloads/pod-state.ts'
 import type { Session } from '../cli/client/session.ts'
-import { podSpec } from './deploy/state.ts'
-import { ProjectError } from './error.ts'
 
 /** A dry run that prints no warnings, because they only predict where pods would start. */
 export const SILENT_DRY_RUN: WriteOptions = { isDryRun: true, onWarning: () => {} }

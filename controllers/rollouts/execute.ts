@@ -1,4 +1,5 @@
 /** Runs one Rollout with the executor of `flotilla apply`, in the name of its creator. */
+
 import { ROLLOUT_FINALIZER } from '../../crds/keys/workloads.ts'
 import type { ApiObject, Metadata } from '../../crds/kind/kind.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
@@ -11,10 +12,23 @@ import type { Manifest } from '../../lib/domain/manifests/manifest-text.ts'
 import type { ApplyCommandOptions } from '../../lib/domain/operations/apply/apply.ts'
 import { describeFailure } from '../../lib/domain/operations/client/failure.ts'
 import { formatReference } from '../../lib/domain/operations/client/reference.ts'
-import { applyAndWait, TransactionFailure } from '../../lib/domain/operations/rollout/apply-and-wait.ts'
+import type { ApiSession } from '../../lib/domain/operations/client/session.ts'
+import { runStoredDeployment } from '../../lib/domain/operations/compose/deploy.ts'
+import {
+  applyAndWait,
+  type Supervision,
+  TransactionFailure,
+} from '../../lib/domain/operations/rollout/apply-and-wait.ts'
 import { describeRemedy } from '../../lib/domain/operations/rollout/remedy.ts'
 import { createSealer, KEY_SECRET } from '../../lib/domain/rollouts/seal.ts'
-import { isCanceled, isFinished, type Plan, type RolloutPhase } from '../../lib/domain/rollouts/state.ts'
+import {
+  formatHolderPrefix,
+  isCanceled,
+  isFinished,
+  OUTDATED,
+  type Plan,
+  type RolloutPhase,
+} from '../../lib/domain/rollouts/state.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { connectAsCreator } from './creator-api.ts'
 import { remainingStartMs } from './plan.ts'
@@ -35,13 +49,16 @@ interface Outcome {
 }
 
 const MAX_NAMED_OBJECTS = 5
+/** The lock of a project outlasts the reboot of a single server, so that no command changes a half-deployed project. */
+const LOCK_SECONDS = 600
 const SUMMARIES = {
   Succeeded: 'the objects were applied, and nothing has failed',
   Rejected: 'nothing was changed',
+  [OUTDATED]: 'nothing was changed',
   Failed: 'the changes remain applied',
   Reverted: 'the changes were reverted',
   RevertFailed: 'the revert is incomplete',
-} satisfies Partial<Record<RolloutPhase, string>>
+} satisfies Partial<Record<RolloutPhase | typeof OUTDATED, string>>
 
 /** Resolves once the Rollout has ended. After a rejection, another call continues it. */
 export async function executeRollout({ name, namespace = '', uid }: Metadata, context: Context): Promise<void> {
@@ -62,10 +79,11 @@ export async function executeRollout({ name, namespace = '', uid }: Metadata, co
   signal.throwIfAborted()
   const unhealthy = recorder.readRecord()?.unhealthyObjects ?? []
   const visible = unhealthy.filter((object) => object.namespace === namespace).map(formatReference)
-  const cause = visible.length > 0 ? `${abbreviateList(visible, MAX_NAMED_OBJECTS)} was not healthy` : 'it has failed'
+  const otherCause = phase === OUTDATED ? 'its project has changed since it was planned' : 'it has failed'
+  const cause = visible.length > 0 ? `${abbreviateList(visible, MAX_NAMED_OBJECTS)} was not healthy` : otherCause
   const status = toFinalStatus(phase, context.interrupted.aborted ? 'it was canceled' : cause)
   // The cache can show the end, and stop this call, before the response arrives.
-  recordEnd(rollout, status, context)
+  if (phase !== OUTDATED) recordEnd(rollout, status, context)
   await recorder.finish(status, result)
 }
 
@@ -109,7 +127,7 @@ async function run(rollout: Readonly<Rollout>, plan: Plan, recorder: Recorder, c
   const namespace = plan.command?.defaultNamespace ?? rollout.metadata.namespace ?? ''
   const api = connectAsCreator(client, rollout.metadata, { namespace, onWarning: out.warn, signal })
   try {
-    await applyAndWait({ api, out, signal }, toManifests(plan), toOptions(rollout, plan), { interrupted, journal })
+    await deploy({ api, out, signal }, rollout, plan, { interrupted, journal })
     return { phase: 'Succeeded', result: [] }
   } catch (error) {
     if (error instanceof TransactionFailure) return { phase: error.outcome, result: error.messages }
@@ -121,6 +139,20 @@ async function run(rollout: Readonly<Rollout>, plan: Plan, recorder: Recorder, c
     if (changes.length === 0 && !progress?.writing?.length) return { phase: 'Rejected', result }
     return { phase: rollout.spec.onFailure === 'Keep' ? 'Failed' : 'RevertFailed', result }
   }
+}
+
+async function deploy(
+  session: ApiSession,
+  rollout: Readonly<Rollout>,
+  plan: Plan,
+  supervision: Required<Supervision>,
+): Promise<void> {
+  const steps = toManifests(plan)
+  const options = toOptions(rollout, plan)
+  const compose = plan.command?.compose
+  if (compose === undefined) return await applyAndWait(session, steps, options, supervision)
+  const holder = { identity: formatHolderPrefix(rollout.metadata) + compose.origin, leaseSeconds: LOCK_SECONDS }
+  await runStoredDeployment(session, { plan: compose, manifests: steps.flat() }, options, { ...supervision, holder })
 }
 
 function toManifests({ steps, command }: Plan): Manifest[][] {
@@ -140,11 +172,12 @@ function toOptions({ spec }: Readonly<Rollout>, { command }: Plan): ApplyCommand
   return { ...settings, ...(output && { output }), filename: [], wait: true, atomic: onFailure !== 'Keep' }
 }
 
-function toFinalStatus(phase: Outcome['phase'], cause: string): RolloutStatus {
+function toFinalStatus(reason: Outcome['phase'], cause: string): RolloutStatus {
+  const phase = reason === OUTDATED ? 'Rejected' : reason
   const isComplete = phase === 'Succeeded'
   const message = isComplete ? SUMMARIES[phase] : `${cause}; ${SUMMARIES[phase]}`
   const completionTime = new Date().toISOString()
-  const condition = { status: 'True', reason: phase, message, lastTransitionTime: completionTime } as const
+  const condition = { status: 'True', reason, message, lastTransitionTime: completionTime } as const
   return { phase, message, completionTime, conditions: [{ type: isComplete ? 'Complete' : 'Failed', ...condition }] }
 }
 

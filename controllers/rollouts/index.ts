@@ -1,5 +1,7 @@
 /** Runs each Rollout to its end, continues those of an earlier leader, and bounds their history. */
+
 import { ROLLOUT_FINALIZER } from '../../crds/keys/workloads.ts'
+import { Lease } from '../../crds/kubernetes/index.ts'
 import { Rollout } from '../../crds/rollout/rollout.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
@@ -7,7 +9,8 @@ import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { isCanceled, isFinished } from '../../lib/domain/rollouts/state.ts'
+import { LOCK_NAME, namespaceName } from '../../lib/domain/compose/names.ts'
+import { formatHolderPrefix, isCanceled, isFinished } from '../../lib/domain/rollouts/state.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { remainingStartMs, selectExpired, selectStarts } from './plan.ts'
 
@@ -89,10 +92,22 @@ export function createRollouts({ client, events, log, clock = systemClock }: Opt
 }
 
 /** Drops the plan of a finished Rollout, which may contain Secrets, and lets the object be deleted. */
-async function release(client: ApiClient, { metadata, spec }: Readonly<Rollout>, signal: AbortSignal): Promise<void> {
+async function release(client: ApiClient, rollout: Readonly<Rollout>, signal: AbortSignal): Promise<void> {
+  const { metadata, spec } = rollout
   const { name, namespace = '', resourceVersion, finalizers = [] } = metadata
   if (spec.sealedPlan === undefined && !finalizers.includes(ROLLOUT_FINALIZER)) return
+  await unlockProject(client, rollout, signal)
   const remaining = finalizers.filter((finalizer) => finalizer !== ROLLOUT_FINALIZER)
   const body = { metadata: { resourceVersion, finalizers: remaining }, spec: { sealedPlan: null } }
   await client.patch(Rollout, name, { namespace, type: 'merge', body, signal }).catch(ignoreApiError(404))
+}
+
+/** The controller does this itself, because the creator's access may have ended. */
+async function unlockProject(client: ApiClient, rollout: Readonly<Rollout>, signal: AbortSignal): Promise<void> {
+  const { project: namespace } = rollout.spec
+  if (namespace === undefined || namespaceName(namespace) !== namespace) return
+  const lease = await client.get(Lease, LOCK_NAME, { namespace, signal }).catch(ignoreApiError(404))
+  if (!lease?.spec?.holderIdentity?.startsWith(formatHolderPrefix(rollout.metadata))) return
+  const uid = lease.metadata.uid ?? ''
+  await client.delete(Lease, LOCK_NAME, { namespace, uid, signal }).catch(ignoreApiError(404, 409))
 }

@@ -83,7 +83,8 @@ export function createRecorder(
     // The next write repeats the entries.
     inOrder(writeLog).catch(() => {})
   }
-  const save = async (next: JournalRecord): Promise<void> => {
+  const saveLatest = async (): Promise<void> => {
+    const next = record as JournalRecord
     const text = toJson(next)
     if (text === stored.journal) return
     const { failure, wait } = next.progress
@@ -109,7 +110,8 @@ export function createRecorder(
       signal,
       save: (next) => {
         record = next
-        return inOrder(() => save(next))
+        // Concurrent steps share a write.
+        return inOrder(saveLatest)
       },
     },
     readRecord: () => record,

@@ -14,6 +14,8 @@ interface LabeledObject {
 
 /** The Secret with the revision that `flotilla compose rollback` restores. */
 export const HISTORY_SECRET = 'flotilla-compose-history'
+/** The entry of that Secret. Another format needs another key. */
+export const HISTORY_KEY = 'v1.json.gz'
 
 export function isComposeObject({ metadata }: LabeledObject): boolean {
   return metadata.labels?.[MANAGED_BY_LABEL] === MANAGED_BY

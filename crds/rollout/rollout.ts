@@ -4,10 +4,8 @@ import { parseDurationMs } from '../kind/duration.ts'
 import { defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { Conditions } from '../kind/metadata.ts'
 import { recordAt } from '../kind/record.ts'
+import { ComposePlan, RawObject } from './compose-plan.ts'
 import { findStepErrors } from './steps.ts'
-
-/** The server leaves its nulls as they are, because only the schema of its own kind knows their meaning. */
-const RawObject = z.looseObject({}).meta({ nullable: true, 'x-kubernetes-preserve-unknown-fields': true })
 
 const Step = z.strictObject({
   name: z.string().min(1).max(63).describe('Unique within the Rollout.'),
@@ -28,8 +26,9 @@ const Command = z
         }),
       )
       .describe('Where each object comes from.'),
+    compose: ComposePlan.optional().describe('For a Compose project: the order of its services, and what to delete.'),
   })
-  .describe('Set by "flotilla apply", so that the log has its output. The server moves it to sealedPlan.')
+  .describe('Set by the commands of Flotilla, so that the log has their output. The server moves it to sealedPlan.')
 
 const Creator = z
   .strictObject({

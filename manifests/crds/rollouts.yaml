@@ -146,10 +146,201 @@ spec:
                           - name
                           - duplicateFields
                       description: Where each object comes from.
+                    compose:
+                      description: "For a Compose project: the order of its services, and what to delete."
+                      type: object
+                      properties:
+                        project:
+                          type: string
+                          description: Name of the project.
+                        origin:
+                          type: string
+                          maxLength: 300
+                          description: The user, host and process of the command, for those who wait for it.
+                        stateDigest:
+                          description: Hash of the objects that the plan expects to find. Absent if it changes nothing.
+                          type: string
+                        createdNamespace:
+                          description: UID of the Namespace, if the command has just created it.
+                          type: string
+                        unchanged:
+                          maxItems: 500
+                          type: array
+                          items:
+                            type: integer
+                            minimum: 0
+                            format: int64
+                          description: The objects that need no write, and thus have only a name.
+                        shared:
+                          maxItems: 500
+                          type: array
+                          items:
+                            type: integer
+                            minimum: 0
+                            format: int64
+                          description: The objects that belong to no single service.
+                        services:
+                          maxItems: 500
+                          type: array
+                          items:
+                            type: object
+                            properties:
+                              name:
+                                type: string
+                                description: Name in the Compose file.
+                              workload:
+                                type: integer
+                                minimum: 0
+                                description: Index of its workload.
+                                format: int64
+                              resources:
+                                maxItems: 500
+                                type: array
+                                items:
+                                  type: integer
+                                  minimum: 0
+                                  format: int64
+                                description: The objects that must exist before its pods do.
+                              dependsOn:
+                                maxItems: 500
+                                type: array
+                                items:
+                                  type: object
+                                  properties:
+                                    service:
+                                      type: string
+                                      description: Name of an earlier service.
+                                    condition:
+                                      type: string
+                                      enum:
+                                        - service_started
+                                        - service_healthy
+                                        - service_completed_successfully
+                                      description: As in depends_on.
+                                    required:
+                                      type: boolean
+                                      description: If false, a failure only causes a warning.
+                                  required:
+                                    - service
+                                    - condition
+                                    - required
+                                description: What it waits for.
+                              limits:
+                                type: object
+                                properties:
+                                  unhealthyAfterMs:
+                                    description: How long Docker may take to call a container unhealthy.
+                                    type: number
+                                  maxRestarts:
+                                    description: The wait fails after this many restarts of a container.
+                                    type: number
+                                description: When a wait for it gives up before the timeout.
+                              replaced:
+                                type: array
+                                items:
+                                  type: string
+                                description: The workloads that must be gone first.
+                            required:
+                              - name
+                              - workload
+                              - resources
+                              - dependsOn
+                              - limits
+                              - replaced
+                          description: Dependencies come first.
+                        obsolete:
+                          type: array
+                          items:
+                            type: string
+                          description: The objects to delete.
+                        wait:
+                          type: boolean
+                          description: The value of --wait.
+                        isRollback:
+                          type: boolean
+                          description: The plan returns to an earlier apply.
+                        wording:
+                          description: The output is that of "flotilla compose".
+                          type: string
+                          enum:
+                            - services
+                            - quiet
+                        pins:
+                          type: object
+                          properties:
+                            set:
+                              type: object
+                              additionalProperties:
+                                type: string
+                              description: The entries to write.
+                            remove:
+                              type: array
+                              items:
+                                type: string
+                              description: The keys to remove.
+                            previous:
+                              type: object
+                              additionalProperties:
+                                type: string
+                              description: The entries that a revert writes.
+                            isOptional:
+                              type: boolean
+                              description: A refusal only causes a warning.
+                          required:
+                            - set
+                            - remove
+                            - previous
+                            - isOptional
+                          description: Changes to the record of the images' digests.
+                        history:
+                          type: object
+                          properties:
+                            before:
+                              description: Stored before the first write.
+                              type: object
+                              properties: {}
+                              nullable: true
+                              x-kubernetes-preserve-unknown-fields: true
+                            after:
+                              description: Stored after a success.
+                              type: object
+                              properties: {}
+                              nullable: true
+                              x-kubernetes-preserve-unknown-fields: true
+                            afterFailure:
+                              description: Stored after a failure that is not reverted.
+                              type: object
+                              properties: {}
+                              nullable: true
+                              x-kubernetes-preserve-unknown-fields: true
+                          description: Versions of the Secret that "flotilla compose rollback" reads.
+                        mountRecord:
+                          description: Stored after a success, or deleted if it has no data.
+                          type: object
+                          properties: {}
+                          nullable: true
+                          x-kubernetes-preserve-unknown-fields: true
+                        supersededSecrets:
+                          type: array
+                          items:
+                            type: string
+                          description: Deleted after a success, unless they are still in use.
+                      required:
+                        - project
+                        - origin
+                        - unchanged
+                        - shared
+                        - services
+                        - obsolete
+                        - wait
+                        - isRollback
+                        - pins
+                        - history
+                        - supersededSecrets
                   required:
                     - defaultNamespace
                     - sources
-                  description: Set by "flotilla apply", so that the log has its output. The server moves it to sealedPlan.
+                  description: Set by the commands of Flotilla, so that the log has their output. The server moves it to sealedPlan.
                 creator:
                   type: object
                   properties:

@@ -73,7 +73,7 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
   ],
   // The page runs in a browser, so it must not depend on the programs.
   'bin/console/page': SHARED,
-  'bin/console': [...COMMAND_BASE, 'api-server/address.ts', 'api-server/main.ts'],
+  'bin/console': [...COMMAND_BASE, 'bin/compose', 'api-server/address.ts', 'api-server/main.ts'],
   'bin/cli': SHARED,
   'bin/compose': [...SHARED, 'bin/cli'],
   'bin/apply': [...SHARED, 'bin/cli', 'bin/compose'],

@@ -14,7 +14,11 @@ function isOpenFailure(rollout: Readonly<Rollout>, view: View): boolean {
   const { metadata, spec, status } = rollout
   if (status?.phase === 'Succeeded' || spec.acknowledged) return false
   if (spec.canceled && (status?.phase === 'Reverted' || status?.phase === 'Rejected')) return false
-  return !view.list<Rollout>(Rollout, metadata.namespace).some((other) => supersedes(other, rollout))
+  // The first deployment of a Compose project is not in the project's namespace.
+  const namespaces = [metadata.namespace, ...(spec.project === undefined ? [] : [spec.project])]
+  return !namespaces
+    .flatMap((namespace) => view.list<Rollout>(Rollout, namespace))
+    .some((other) => supersedes(other, rollout))
 }
 
 /** A later success for the same project or the same objects has replaced whatever the failure left. */

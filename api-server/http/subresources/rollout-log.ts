@@ -1,8 +1,10 @@
 /** `GET rollouts/NAME/log`: what a Rollout has printed. */
+
 import type { Identity } from '../../../crds/access/identity.ts'
 import { Rollout } from '../../../crds/index.ts'
+import { ROLLOUT_FINALIZER } from '../../../crds/keys/workloads.ts'
 import { createSealer } from '../../../lib/domain/rollouts/seal.ts'
-import type { LogEntry, LogPage } from '../../../lib/domain/rollouts/state.ts'
+import { type LogEntry, type LogPage, OUTDATED } from '../../../lib/domain/rollouts/state.ts'
 import { findRolloutKey } from '../../admission/rollouts.ts'
 import { mayRunRollouts } from '../../auth/rollouts.ts'
 import { objectOf } from '../../registry/entry.ts'
@@ -20,9 +22,19 @@ export async function getRolloutLog(call: Call): Promise<void> {
     return sendBytes(reply, 200, formatRolloutLog(registry, rollout, query), {
       'content-type': 'text/plain; charset=utf-8',
     })
-  const { phase, message } = rollout.status ?? {}
-  const page: LogPage = { entries: readEntries(registry, rollout).slice(Number(query.get('from'))), phase, message }
+  const page: LogPage = {
+    entries: readEntries(registry, rollout).slice(Number(query.get('from'))),
+    ...toState(rollout),
+  }
   sendBytes(reply, 200, JSON.stringify(page))
+}
+
+/** A command returns only once its project is unlocked, so that the next one need not wait. */
+function toState({ metadata, spec, status }: Rollout): Omit<LogPage, 'entries'> {
+  const mayHoldLock = spec.project !== undefined && metadata.finalizers?.includes(ROLLOUT_FINALIZER)
+  if (mayHoldLock && !metadata.deletionTimestamp) return { phase: status?.phase && 'Progressing' }
+  const isOutdated = status?.conditions?.some(({ reason }) => reason === OUTDATED)
+  return { phase: status?.phase, message: status?.message, isOutdated }
 }
 
 /** With `part=cause`, only the explanation of the failure, without its indentation. */

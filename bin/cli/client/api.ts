@@ -51,7 +51,7 @@ export function openPinnedApi(choice: KubeconfigChoice, env: Environment, server
   return createApi({ kubeconfig, servers: servers ?? ownServerAddresses(kubeconfig, paths[0]) })
 }
 
-function createApi(source: FailoverOptions, chosenNamespace?: string, onWarning?: WarningHandler): Api {
+export function createApi(source: FailoverOptions, chosenNamespace?: string, onWarning?: WarningHandler): Api {
   const { kubeconfig } = source
   const failover = new Failover(source)
   const { namespace } = kubeconfig.getContextObject(kubeconfig.getCurrentContext()) ?? {}

@@ -1,7 +1,7 @@
 /** Prints the output of a Rollout until it ends, and passes on Ctrl-C. */
 
 import { ROLLOUT_FINALIZER } from '../../../crds/keys/workloads.ts'
-import type { Metadata } from '../../../crds/kind/kind.ts'
+import type { Rollout } from '../../../crds/rollout/rollout.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { objectPath, ROLLOUTS } from '../../../lib/client/resources.ts'
 import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
@@ -16,29 +16,39 @@ import {
 import { isFinalPhase, type LogPage } from '../../../lib/domain/rollouts/state.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import type { Session } from '../client/session.ts'
+import { isCtrlC } from '../terminal/io.ts'
 
 /** The controllers may be down, busy, or of an earlier release than the server. */
 const ACCEPT_TIMEOUT_MS = 5_000
+
+export class RolloutFailure extends CommandFailure {
+  /** The cause, if nothing was changed. */
+  readonly rejection: string | undefined
+
+  constructor({ messages, rejection }: Pick<RolloutFailure, 'messages' | 'rejection'>) {
+    super(messages)
+    this.rejection = rejection
+  }
+}
 
 /** `flotilla apply --attach`. */
 export async function attachToRollout(session: Session, word: string): Promise<void> {
   const { api, signal } = session
   const name = word.replace(/^rollout\//, '')
-  const { metadata } = await readObject(api, ROLLOUTS, name, { namespace: api.namespace, signal })
-  await followRollout(session, metadata)
+  await followRollout(session, await readObject(api, ROLLOUTS, name, { namespace: api.namespace, signal }))
 }
 
 /**
- * Rejects with the explanation of a failure. Only its creator passes `interrupted`, which then cancels the Rollout;
- * otherwise Ctrl-C detaches. The creator also withdraws one that no controller accepts, and gets false.
+ * Rejects with a `RolloutFailure` if it fails. Only its creator passes `interrupted`, which then cancels the Rollout;
+ * otherwise Ctrl-C detaches. The creator also withdraws one that no controller accepts, or whose plan is outdated.
  */
 export async function followRollout(
   session: Session,
-  { name, namespace, uid }: Metadata,
+  { metadata: { name, namespace, uid }, spec: { onFailure } }: Rollout,
   interrupted?: AbortSignal,
-): Promise<boolean> {
+): Promise<'Succeeded' | 'Outdated' | 'Withdrawn'> {
   const { api, out } = session
-  const signal = interrupted ? new AbortController().signal : session.signal
+  const signal = interrupted ? toDetachSignal(interrupted, onFailure) : session.signal
   const log: Route<LogPage> = { method: 'GET', path: `${objectPath(ROLLOUTS, name, namespace)}/log` }
   const patchSpec = (spec: object) =>
     patchObject(api, ROLLOUTS, name, { namespace, body: { metadata: { uid }, spec }, signal })
@@ -54,7 +64,7 @@ export async function followRollout(
     if (isWithdrawing) await deleteObject(api, ROLLOUTS, name, { namespace, preconditions: { uid, resourceVersion } })
   }
   const read = async (): Promise<LogPage | undefined> => {
-    if (interrupted?.aborted && !isCanceled) {
+    if (interrupted?.aborted && !signal.aborted && !isCanceled) {
       await patchSpec({ canceled: true }).catch(ignoreApiError(404))
       isCanceled = true
     }
@@ -87,9 +97,25 @@ export async function followRollout(
       },
     },
   )
-  if (last === 'withdrawn') return false
-  if (last.phase === 'Succeeded') return true
+  if (last === 'withdrawn') return 'Withdrawn'
+  if (last.phase === 'Succeeded') return 'Succeeded'
+  if (interrupted && last.isOutdated) {
+    await deleteObject(api, ROLLOUTS, name, { namespace, preconditions: { uid } }).catch(() => undefined)
+    return 'Outdated'
+  }
   // Whoever has started it now knows of the failure. An incomplete revert stays a problem.
   if (interrupted && last.phase !== 'RevertFailed') await patchSpec({ acknowledged: true }).catch(() => undefined)
-  throw new CommandFailure(result.length > 0 ? result : [`error: ${last.message}`])
+  const messages = result.length > 0 ? result : [`error: ${last.message}`]
+  throw new RolloutFailure({ messages, rejection: last.phase === 'Rejected' ? messages[0] : undefined })
+}
+
+/** Without a revert, a cancellation leaves part of a release. A closed terminal or a stopped CI job must not do that. */
+function toDetachSignal(interrupted: AbortSignal, onFailure: Rollout['spec']['onFailure']): AbortSignal {
+  const detach = new AbortController()
+  const onInterruption = (): void => {
+    if (onFailure === 'Keep' && !isCtrlC(interrupted)) detach.abort(interrupted.reason)
+  }
+  if (interrupted.aborted) onInterruption()
+  else interrupted.addEventListener('abort', onInterruption, { once: true })
+  return detach.signal
 }

@@ -32,6 +32,11 @@ export async function withInterruption<T>(io: Io, work: (interrupted: AbortSigna
   return await work(signal).finally(release)
 }
 
+/** Whether a person has asked for the interruption, as opposed to a closed terminal or a job runner. */
+export function isCtrlC({ reason }: AbortSignal): boolean {
+  return reason instanceof Error && reason.cause === 'SIGINT'
+}
+
 /** The shell convention for a command terminated by SIGINT. */
 export const INTERRUPTED_EXIT_CODE = 130
 
@@ -52,10 +57,10 @@ export const processIo: Io = {
   },
   interruption: () => {
     const stop = new AbortController()
-    const interrupt = (): void => {
+    const interrupt = (name: NodeJS.Signals): void => {
       // A second Ctrl-C exits immediately.
       if (stop.signal.aborted) process.exit(INTERRUPTED_EXIT_CODE)
-      stop.abort(new Error('interrupted'))
+      stop.abort(new Error('interrupted', { cause: name }))
     }
     for (const name of SIGNALS) process.on(name, interrupt)
     return {

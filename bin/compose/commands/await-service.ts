@@ -5,19 +5,24 @@ import { deadlineAfter } from '../../../lib/domain/operations/client/follow.ts'
 import { suggestRecovery } from '../../../lib/domain/operations/client/lost-machine.ts'
 import { formatReference, type Reference } from '../../../lib/domain/operations/client/reference.ts'
 import { retryTransient } from '../../../lib/domain/operations/client/retry.ts'
+import {
+  CONDITION_VERBS,
+  hasCurrentTemplate,
+  toIdleRun,
+  toStartupGoal,
+} from '../../../lib/domain/operations/compose/conditions.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { trackServiceStartup } from '../../../lib/domain/operations/compose/service-startup.ts'
+import { isStopped, type ServiceContainer } from '../../../lib/domain/operations/compose/service-state.ts'
 import { DEFAULT_TIMEOUT_MS } from '../../../lib/domain/operations/rollout/apply-and-wait.ts'
 import { followStartup } from '../../../lib/domain/operations/workloads/startup.ts'
 import { toPodRun } from '../../../lib/domain/workloads/runs.ts'
 import { type Run, STABILITY_PERIOD_MS, type StartupGoal } from '../../../lib/domain/workloads/startup.ts'
 import type { Session } from '../../cli/client/session.ts'
-import { CONDITION_VERBS, hasCurrentTemplate, toIdleRun, toStartupGoal } from '../deploy/conditions.ts'
-import { trackServiceStartup } from '../deploy/service-startup.ts'
-import { ProjectError } from '../error.ts'
 import { findLostMachine, mustConfirmStop } from '../lost-machines.ts'
 import type { ServiceDependency } from '../mapping/result.ts'
 import type { Reporter } from '../report.ts'
 import type { DependencyCondition } from '../schema.ts'
-import { isStopped, type ServiceContainer } from '../service-state.ts'
 import { graceSecondsOf } from '../writes.ts'
 import { describeStatus, explainFailedStart, unhealthyAfterMs } from './container-status.ts'
 import { type DeployedProject, type DeployedService, hasEnded, readDeployed } from './deployed.ts'

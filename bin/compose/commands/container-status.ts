@@ -2,9 +2,9 @@
 import { age } from '../../../crds/kind/age.ts'
 import { healthCheckOverrides } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { findStartError, type ServiceContainer } from '../../../lib/domain/operations/compose/service-state.ts'
 import { isReady, schedulingRefusal } from '../../../lib/domain/workloads/pod-state.ts'
 import { printable } from '../../../lib/util/printable.ts'
-import { findStartError, type ServiceContainer } from '../service-state.ts'
 
 /** Docker's defaults. The pod does not show the settings of an image's health check. */
 const DEFAULT_PROBE = { periodSeconds: 30, failureThreshold: 3 }

@@ -6,13 +6,13 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { DEPLOYMENTS, JOBS, PODS, type ResourceType, STATEFUL_SETS } from '../../../lib/client/resources.ts'
 import { namespaceName, projectLabels } from '../../../lib/domain/compose/names.ts'
 import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { listContainers, type ServiceContainer } from '../../../lib/domain/operations/compose/service-state.ts'
+import { serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import { isDeletedOrAbandoned } from '../../../lib/domain/workloads/replacement.ts'
-import { serviceName } from '../deploy/state.ts'
-import { ProjectError } from '../error.ts'
 import type { ServiceDependency } from '../mapping/result.ts'
 import type { RolloutSettings } from '../revisions/revision.ts'
-import { listContainers, type ServiceContainer } from '../service-state.ts'
 
 export interface DeployedService {
   readonly name: string

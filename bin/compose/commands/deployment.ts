@@ -1,11 +1,12 @@
 /** `flotilla compose up`, `down`, `pull` and `rollback`: translate Compose's flags for the operations on a project. */
 
+import { collectProblems } from '../../../lib/domain/operations/compose/error.ts'
+import { inServiceTerms } from '../../../lib/domain/operations/compose/wording.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { applyLoadedProject } from '../apply.ts'
 import { deleteProject, deleteProjectByName } from '../delete.ts'
 import type { DeployOptions } from '../deploy/operation.ts'
 import { selectServices } from '../deploy/selection.ts'
-import { collectProblems } from '../error.ts'
 import { type PullOptions, pullProject } from '../images/pull.ts'
 import { loadSelectedProject } from '../options.ts'
 import { createReporter, type Reporter } from '../report.ts'
@@ -15,7 +16,6 @@ import { readDeployed } from './deployed.ts'
 import type { LogFormatOptions } from './log-format.ts'
 import { logs } from './logs.ts'
 import { findProjectName, isSelectedByName, type ProjectFlags } from './project-name.ts'
-import { inServiceTerms } from './service-output.ts'
 
 interface RolloutFlags extends ProjectFlags, DeployOptions {
   readonly waitTimeout?: number

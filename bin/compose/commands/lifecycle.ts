@@ -8,18 +8,8 @@ import { specOf } from '../../../lib/domain/history/content.ts'
 import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import { createObject, patchObject } from '../../../lib/domain/operations/client/objects.ts'
 import { permissionFor, requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
-import { RESTARTED_AT } from '../../../lib/domain/operations/workloads/restart.ts'
-import { listWritableClaims } from '../../../lib/domain/workloads/writable-claims.ts'
-import type { Session } from '../../cli/client/session.ts'
-import { describeDeletedClaims } from '../data/deleted-claims.ts'
-import { describeTransfers } from '../deploy/checks.ts'
-import { requireUnpaused } from '../deploy/paused.ts'
-import { requireStartable } from '../deploy/rollout-review.ts'
-import { type ProjectState, readProjectState } from '../deploy/state.ts'
-import { collectProblems, ProjectError } from '../error.ts'
-import { withProjectLock } from '../lock.ts'
-import { createReporter, type Reporter } from '../report.ts'
-import { readHistory } from '../revisions/store.ts'
+import { collectProblems, ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { withProjectLock } from '../../../lib/domain/operations/compose/lock.ts'
 import {
   countReplicas,
   isJob,
@@ -29,7 +19,18 @@ import {
   planStop,
   recreateJob,
   type WorkloadChange,
-} from '../service-state.ts'
+} from '../../../lib/domain/operations/compose/service-state.ts'
+import { type ProjectState, readProjectState } from '../../../lib/domain/operations/compose/state.ts'
+import { inServiceTerms } from '../../../lib/domain/operations/compose/wording.ts'
+import { RESTARTED_AT } from '../../../lib/domain/operations/workloads/restart.ts'
+import { listWritableClaims } from '../../../lib/domain/workloads/writable-claims.ts'
+import type { Session } from '../../cli/client/session.ts'
+import { describeDeletedClaims } from '../data/deleted-claims.ts'
+import { describeTransfers } from '../deploy/checks.ts'
+import { requireUnpaused } from '../deploy/paused.ts'
+import { requireStartable } from '../deploy/rollout-review.ts'
+import { createReporter, type Reporter } from '../report.ts'
+import { readHistory } from '../revisions/store.ts'
 import { deleteByUid, deleteJob, SILENT_DRY_RUN, uninterrupted, withStopTimeout } from '../writes.ts'
 import { createServiceWaiter, type ServiceWaiter } from './await-service.ts'
 import {
@@ -43,7 +44,6 @@ import {
 import { dependsOn, expandSelection, inOrder, isNeededBy, type Relation, triggersRestartOf } from './order.ts'
 import { findInactive, findUndeclared } from './profiles.ts'
 import { findProjectName, type ProjectFlags } from './project-name.ts'
-import { inServiceTerms } from './service-output.ts'
 
 export interface LifecycleOptions extends ProjectFlags {
   /** The seconds until a container is killed. */

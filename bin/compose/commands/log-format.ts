@@ -1,11 +1,11 @@
 /** Formats log lines as Compose does: `web-1  | message`. */
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { printable } from '../../../lib/util/printable.ts'
 import { colours } from '../../cli/journal/journal-source.ts'
 import type { JournalLine } from '../../cli/journal/log-types.ts'
 import { type Output, plain } from '../../cli/terminal/output.ts'
-import { serviceName } from '../deploy/state.ts'
 import type { DeployedService } from './deployed.ts'
 
 export interface LogFormatOptions {

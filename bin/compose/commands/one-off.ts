@@ -5,9 +5,9 @@ import { OWN_NAMES, RESTART_POLICY, START_ON_ATTACH } from '../../../crds/keys/w
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { type Labels, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { podAnnotations, podLabels, podSpec } from '../../../lib/domain/operations/compose/state.ts'
 import type { ServicePlan } from '../deploy/plan.ts'
-import { podAnnotations, podLabels, podSpec } from '../deploy/state.ts'
-import { ProjectError } from '../error.ts'
 import type { ComposeMount, ComposeProject, ComposeService } from '../schema.ts'
 
 export interface Overrides {

@@ -1,5 +1,5 @@
 /** Selects and orders deployed services by their dependencies. */
-import { collectProblems } from '../error.ts'
+import { collectProblems } from '../../../lib/domain/operations/compose/error.ts'
 import type { DeployedService } from './deployed.ts'
 
 export type Relation = (service: DeployedService, other: DeployedService) => boolean

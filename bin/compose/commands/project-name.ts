@@ -1,10 +1,10 @@
 /** Finds the name of the selected project without loading its services, which may need variables that are not set. */
 import { readFile } from 'node:fs/promises'
 import { parseAllDocuments } from 'yaml'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
 import { describeFileError } from '../../cli/terminal/failure.ts'
 import { runConfig } from '../config.ts'
 import { listEnvFlags } from '../env-files.ts'
-import { ProjectError } from '../error.ts'
 import { findFiles } from '../find-files.ts'
 import type { ComposeOptions } from '../options.ts'
 import { type ComposeCommand, findCompose } from '../program.ts'

@@ -2,12 +2,12 @@
 import type { Pod, Service } from '../../../crds/kubernetes/index.ts'
 import { SERVICES } from '../../../lib/client/resources.ts'
 import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import type { ServiceContainer } from '../../../lib/domain/operations/compose/service-state.ts'
+import { podSpec, serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { tablePrinter } from '../../cli/terminal/table.ts'
-import { podSpec, serviceName } from '../deploy/state.ts'
-import { ProjectError } from '../error.ts'
 import { createReporter } from '../report.ts'
-import type { ServiceContainer } from '../service-state.ts'
 import { describeHealth, describeStatus } from './container-status.ts'
 import {
   type DeployedProject,

@@ -3,13 +3,17 @@ import { randomBytes } from 'node:crypto'
 import { JOBS, PODS, SECRETS, STATEFUL_SETS } from '../../../lib/client/resources.ts'
 import { namespaceName, workloadName } from '../../../lib/domain/compose/names.ts'
 import { permissionFor, requirePermissions } from '../../../lib/domain/operations/client/permissions.ts'
+import { claimProject } from '../../../lib/domain/operations/compose/deploy.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { recordPins } from '../../../lib/domain/operations/compose/records.ts'
+import { digestState } from '../../../lib/domain/operations/compose/state.ts'
+import { inServiceTerms } from '../../../lib/domain/operations/compose/wording.ts'
 import { applyAll } from '../../../lib/domain/operations/rollout/transaction.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { applyLoadedProject, prepareWithImages } from '../apply.ts'
-import { lockAndPrepare, runOperation } from '../deploy/operation.ts'
+import { createNamespace, runOperation } from '../deploy/operation.ts'
 import type { ServicePlan } from '../deploy/plan.ts'
 import { selectServices } from '../deploy/selection.ts'
-import { ProjectError } from '../error.ts'
 import { pullAhead } from '../images/pull-ahead.ts'
 import { type ComposeOptions, loadSelectedProject } from '../options.ts'
 import { createReporter } from '../report.ts'
@@ -25,7 +29,6 @@ import {
   withoutSeparator,
 } from './process-options.ts'
 import { runOneOff } from './run-container.ts'
-import { inServiceTerms } from './service-output.ts'
 
 interface RunFlags
   extends ProcessOptions,
@@ -104,19 +107,26 @@ async function prepareService(
 ): Promise<ServicePlan> {
   // The service itself keeps a mount that -v replaces.
   const options = { ...flags, services: [name], noDeps: true, allowDetach: flags.volume && [name] }
-  const settings = { projectName: project.name, options, remedy: 'the command has not run' }
   const planned: ServicePlan[] = []
-  await runOperation(session, settings, async (operation) => {
-    const { transaction, report } = operation
-    const { plan, images, machines } = await lockAndPrepare(operation, () => prepareWithImages(operation, project))
-    for (const warning of images.warnings) report.warn(warning)
-    await images.send()
-    await pullAhead(operation, plan, machines)
-    await images.record()
-    const missing = plan.shared.filter((manifest) => transaction.planned.get(manifest)?.before === undefined)
-    await applyAll(transaction, missing)
-    planned.push(...plan.services)
-    return missing
+  await runOperation(session, {
+    projectName: project.name,
+    options,
+    remedy: 'the command has not run',
+    prepare: (operation) => prepareWithImages(operation, project),
+    execute: async (operation, { plan, images, machines, isChanging }) => {
+      const { transaction, lock, report } = operation
+      await createNamespace(operation, plan)
+      const expected = { project: project.name, stateDigest: isChanging ? digestState(plan.state) : undefined }
+      if ((await claimProject(transaction, lock, expected)) === undefined) return undefined
+      for (const warning of images.warnings) report.warn(warning)
+      await images.send()
+      await pullAhead(operation, plan, machines)
+      await recordPins(transaction.session, plan.state.namespace, images.pins)
+      const missing = plan.shared.filter((manifest) => transaction.planned.get(manifest)?.before === undefined)
+      await applyAll(transaction, missing)
+      planned.push(...plan.services)
+      return missing
+    },
   })
   return planned[0] as ServicePlan
 }

@@ -1,8 +1,6 @@
 /** Explains the claims that were deleted while a deployed service mounts them. Pure. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { CLAIMS } from '../../../lib/client/resources.ts'
-import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
-import type { ProjectPlan } from '../deploy/plan.ts'
 import {
   isServiceWorkload,
   objectKey,
@@ -10,7 +8,9 @@ import {
   type ProjectState,
   podTemplate,
   serviceName,
-} from '../deploy/state.ts'
+} from '../../../lib/domain/operations/compose/state.ts'
+import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
+import type { ProjectPlan } from '../deploy/plan.ts'
 
 export function describeDeletedClaims(workload: ApiObject, state: ProjectState): string[] {
   return listClaimNames(workload).flatMap((name) => describeDeletion(workload, name, state) ?? [])

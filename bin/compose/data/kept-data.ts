@@ -10,10 +10,10 @@ import {
 } from '../../../lib/domain/data-copies/copies.ts'
 import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import { warnIfForbidden } from '../../../lib/domain/operations/client/forbidden.ts'
+import { isServiceWorkload, serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { pollCopies } from '../../cli/volumes/copies.ts'
-import { isServiceWorkload, serviceName } from '../deploy/state.ts'
 import { createReporter } from '../report.ts'
 import type { UnmountedData } from './unmounted-data.ts'
 

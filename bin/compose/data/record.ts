@@ -4,15 +4,20 @@ import * as z from 'zod'
 import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { CLAIMS, CONFIG_MAPS } from '../../../lib/client/resources.ts'
-import { createObject, deleteObject, updateObject } from '../../../lib/domain/operations/client/objects.ts'
+import { createObject } from '../../../lib/domain/operations/client/objects.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { replaceMountRecord } from '../../../lib/domain/operations/compose/records.ts'
+import {
+  isServiceWorkload,
+  MOUNT_RECORD,
+  type ProjectState,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import type { Deletion } from '../deploy/deletion.ts'
 import { annotateInputs, readInputs } from '../deploy/input-record.ts'
 import type { ProjectPlan } from '../deploy/plan.ts'
-import { isServiceWorkload, MOUNT_RECORD, type ProjectState, serviceName } from '../deploy/state.ts'
-import { ProjectError } from '../error.ts'
 import { annotateSetVariables } from '../variables/record.ts'
 import { Attachment, isPersistent, listAttachments, type ProjectAttachments } from './attachments.ts'
 
@@ -46,12 +51,12 @@ export function forgetMounts(client: Client, state: ProjectState, { covers, dele
   return writeRecord(client, state, new Map(kept))
 }
 
-/** After an apply, the workloads show the mounts of its services. */
-export async function forgetAppliedMounts(client: Client, { state, services }: ProjectPlan): Promise<void> {
+/** After an apply, the workloads show the mounts of its services. Undefined if the record stays as it is. Pure. */
+export function withoutAppliedMounts({ state, services }: ProjectPlan): ApiObject | undefined {
   const applied = new Set(services.map(({ workload }) => serviceName(workload.object)))
   const recorded = parseRecord(state)
   const remaining = new Map([...recorded].filter(([service]) => !applied.has(service)))
-  if (remaining.size < recorded.size) await writeRecord(client, state, remaining)
+  return remaining.size < recorded.size ? toRecord(state, remaining) : undefined
 }
 
 function parseRecord({ mountRecord, namespace }: ProjectState): ProjectAttachments {
@@ -64,17 +69,16 @@ function parseRecord({ mountRecord, namespace }: ProjectState): ProjectAttachmen
   }
 }
 
-async function writeRecord({ api, signal }: Client, state: ProjectState, services: ProjectAttachments): Promise<void> {
-  const { namespace, mountRecord } = state
+async function writeRecord(client: Client, state: ProjectState, services: ProjectAttachments): Promise<void> {
+  const record = toRecord(state, services)
+  if (state.mountRecord) await replaceMountRecord(client, record)
+  else if (services.size > 0) await createObject(client.api, CONFIG_MAPS, record, { signal: client.signal })
+}
+
+function toRecord(state: ProjectState, services: ProjectAttachments): ApiObject {
+  const { namespace, label } = state
   const annotations = { ...annotateSetVariables(state, [...services.keys()]), ...annotateInputs(readInputs(state)) }
-  const metadata = { name: MOUNT_RECORD, namespace, labels: { [PROJECT_LABEL]: state.label }, annotations }
-  if (services.size === 0) {
-    if (mountRecord)
-      await deleteObject(api, CONFIG_MAPS, MOUNT_RECORD, { namespace, signal }).catch(ignoreApiError(404))
-    return
-  }
+  const metadata = { name: MOUNT_RECORD, namespace, labels: { [PROJECT_LABEL]: label }, annotations }
   const data = Object.fromEntries([...services].map(([service, mounts]) => [service, JSON.stringify(mounts)]))
-  const record = { apiVersion: 'v1', kind: CONFIG_MAPS.kind, metadata, data }
-  if (mountRecord) await updateObject(api, CONFIG_MAPS, record, { signal })
-  else await createObject(api, CONFIG_MAPS, record, { signal })
+  return { apiVersion: 'v1', kind: CONFIG_MAPS.kind, metadata, data }
 }

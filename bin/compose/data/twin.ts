@@ -7,12 +7,17 @@ import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { CONFIG_MAPS, STATEFUL_SETS } from '../../../lib/client/resources.ts'
 import { namespaceName, SERVICE_LABEL, toObjectName } from '../../../lib/domain/compose/names.ts'
 import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import {
+  isServiceWorkload,
+  MOUNT_RECORD,
+  type ProjectState,
+  readProjectState,
+} from '../../../lib/domain/operations/compose/state.ts'
 import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { hasSameRepository, toServiceLabel } from '../deploy/ownership.ts'
 import type { ProjectPlan } from '../deploy/plan.ts'
-import { isServiceWorkload, MOUNT_RECORD, type ProjectState, readProjectState } from '../deploy/state.ts'
-import { ProjectError } from '../error.ts'
 import { describeClaims } from '../fleet-facts.ts'
 import type { ComposeProject } from '../schema.ts'
 import { isPersistent, isSameLocation, type ProjectAttachments, resolveTarget } from './attachments.ts'

@@ -6,10 +6,15 @@ import { PODS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
 import { callRoute } from '../../../lib/domain/operations/client/objects.ts'
 import { FLEET_REPORT } from '../../../lib/domain/operations/client/routes.ts'
+import { listServicePods } from '../../../lib/domain/operations/compose/service-state.ts'
+import {
+  isServiceWorkload,
+  objectsOf,
+  type ProjectState,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import { findUnmountedData, UNMOUNTED_IMAGE_VOLUME } from '../../../lib/domain/workloads/container-files.ts'
 import type { Session } from '../../cli/client/session.ts'
-import { isServiceWorkload, objectsOf, type ProjectState, serviceName } from '../deploy/state.ts'
-import { listServicePods } from '../service-state.ts'
 import { describeLocation } from './attachments.ts'
 import type { Comparison } from './detachments.ts'
 

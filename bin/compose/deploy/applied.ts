@@ -7,11 +7,11 @@ import { CLAIMS, SECRETS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
 import { restoredObject } from '../../../lib/domain/history/restore.ts'
 import { lastApplied } from '../../../lib/domain/manifests/apply-object.ts'
+import { withoutStop } from '../../../lib/domain/operations/compose/service-state.ts'
+import { isServiceWorkload } from '../../../lib/domain/operations/compose/state.ts'
 import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
-import { withoutStop } from '../service-state.ts'
 import { withTemplateAnnotation } from './config-hash.ts'
 import { withoutDirectory } from './directory-record.ts'
-import { isServiceWorkload } from './state.ts'
 
 /** Leaves out claims and Secrets, which an apply never replaces. */
 export function readAppliedManifests(objects: readonly Listed[]): ApiObject[] {

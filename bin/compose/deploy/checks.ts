@@ -3,12 +3,18 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isFinished } from '../../../crds/machine/volume-transfer.ts'
 import { CLAIMS, TRANSFERS } from '../../../lib/client/resources.ts'
 import { formatReference } from '../../../lib/domain/operations/client/reference.ts'
+import {
+  objectKey,
+  objectsOf,
+  type ProjectState,
+  podTemplate,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { listWritableClaims } from '../../../lib/domain/workloads/writable-claims.ts'
 import { describeDeletion } from '../data/deleted-claims.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
 import { checkPorts } from './ports.ts'
-import { objectKey, objectsOf, type ProjectState, podTemplate, serviceName } from './state.ts'
 
 export function checkPlan(plan: ProjectPlan): string[] {
   const volumes = plan.services.flatMap((service) => [...checkClaims(service, plan), ...checkWriters(service, plan)])

@@ -5,9 +5,9 @@ import { CONFIG_HASH } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
 import { filterKeys, specOf } from '../../../lib/domain/history/content.ts'
+import { podTemplate } from '../../../lib/domain/operations/compose/state.ts'
 import { canonicalJson } from '../../../lib/encoding/json.ts'
 import type { MappedService } from '../mapping/result.ts'
-import { podTemplate } from './state.ts'
 
 const HASH_LENGTH = 16
 

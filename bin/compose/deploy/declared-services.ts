@@ -1,12 +1,12 @@
 /** Lists the services in a project's files, including those of inactive profiles. */
 
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { ownerService } from '../../../lib/domain/operations/compose/state.ts'
 import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
 import { run } from '../../../lib/os/command.ts'
 import type { Session } from '../../cli/client/session.ts'
-import { ProjectError } from '../error.ts'
 import type { ComposeProject } from '../schema.ts'
 import { toServiceLabel } from './ownership.ts'
-import { ownerService } from './state.ts'
 
 const LIST_SERVICES_TIMEOUT_MS = 120_000
 

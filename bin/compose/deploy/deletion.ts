@@ -1,12 +1,18 @@
 /** Selects the objects that `delete -f` and `compose down` remove. Pure. */
 import { ONE_OFF_LABEL } from '../../../crds/keys/compose.ts'
 import { CLAIMS, JOBS, SECRETS } from '../../../lib/client/resources.ts'
+import {
+  isServiceWorkload,
+  ownerService,
+  type ProjectState,
+  podTemplate,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import type { ProjectOutline } from '../schema.ts'
 import { toServiceLabel } from './ownership.ts'
 import { requireServices } from './selection.ts'
-import { isServiceWorkload, ownerService, type ProjectState, podTemplate, serviceName } from './state.ts'
 
 export interface DeletionRequest {
   /** The services on the command line. Empty means the active ones. */

@@ -7,8 +7,8 @@ import { PROJECT_DIRECTORY } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { CLAIMS, NAMESPACES, NETWORK_POLICIES } from '../../../lib/client/resources.ts'
+import type { ProjectState } from '../../../lib/domain/operations/compose/state.ts'
 import { ISOLATION_POLICY } from '../mapping/networks.ts'
-import type { ProjectState } from './state.ts'
 
 export function withDirectory(object: ApiObject, directory: string): ApiObject {
   if (!holdsRecord(object)) return object

@@ -2,9 +2,9 @@
 import { recordAt, recordsAt } from '../../../crds/kind/record.ts'
 import { SECRETS } from '../../../lib/client/resources.ts'
 import { readObjectIfExists } from '../../../lib/domain/operations/client/objects.ts'
+import { isServiceWorkload, type ProjectState, podTemplate } from '../../../lib/domain/operations/compose/state.ts'
 import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import type { ServicePlan } from './plan.ts'
-import { isServiceWorkload, type ProjectState, podTemplate } from './state.ts'
 
 /** A new service may wait for its Secret, whose namespace the first apply creates. */
 export async function checkExternalSecrets(

@@ -6,10 +6,10 @@ import { relative } from 'node:path'
 import { COMPOSE_OVERRIDES, ENV_FILE_VARIABLES, UNSET_VARIABLES } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isWithin } from '../../../lib/domain/compose/names.ts'
+import type { ProjectState } from '../../../lib/domain/operations/compose/state.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import type { ComposeProject } from '../schema.ts'
 import { isIsolationPolicy } from './directory-record.ts'
-import type { ProjectState } from './state.ts'
 
 export interface Inputs {
   /** The Compose files after the first, relative to the project's directory. */

@@ -1,12 +1,12 @@
 /** Finds the running services whose containers a plan stops, and how long that may take. Pure. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { PODS } from '../../../lib/client/resources.ts'
+import { listServicePods } from '../../../lib/domain/operations/compose/service-state.ts'
+import { isServiceWorkload, objectsOf, podTemplate, serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import { isUnchanged, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
 import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { equalsIgnoringNulls } from '../../../lib/encoding/json.ts'
-import { listServicePods } from '../service-state.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
-import { isServiceWorkload, objectsOf, podTemplate, serviceName } from './state.ts'
 
 export interface Interruptions {
   readonly restarted: readonly string[]

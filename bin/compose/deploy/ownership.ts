@@ -6,11 +6,16 @@ import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordsAt } from '../../../crds/kind/record.ts'
 import { namespaceName, SERVICE_LABEL, serviceLabels, toObjectName } from '../../../lib/domain/compose/names.ts'
+import {
+  isServiceWorkload,
+  type ProjectState,
+  podTemplate,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import type { ComposeProject } from '../schema.ts'
 import { listRecordedDirectories } from './directory-record.ts'
-import { isServiceWorkload, type ProjectState, podTemplate, serviceName } from './state.ts'
 
 const OTHER_NAME = 'choose another name for this project with -n'
 /** A namespace that has only other kinds, such as imported claims, a pull secret or a quota, was prepared for use. */

@@ -2,12 +2,12 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
+import { hasCurrentTemplate } from '../../../lib/domain/operations/compose/conditions.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { listServicePods } from '../../../lib/domain/operations/compose/service-state.ts'
+import { objectsOf, serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import { isUnchanged, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
-import { ProjectError } from '../error.ts'
-import { listServicePods } from '../service-state.ts'
-import { hasCurrentTemplate } from './conditions.ts'
 import type { ProjectPlan } from './plan.ts'
-import { objectsOf, serviceName } from './state.ts'
 
 export function requireUnpaused(workloads: readonly ApiObject[]): void {
   const paused = workloads.filter((workload) => specOf(workload).paused === true)

@@ -7,12 +7,20 @@ import { recordAt } from '../../../crds/kind/record.ts'
 import { CLAIMS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
 import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
+import type { ProjectWrites, ServiceWrites } from '../../../lib/domain/operations/compose/roll-out.ts'
+import { countReplicas, hasNoCompletions } from '../../../lib/domain/operations/compose/service-state.ts'
+import {
+  isAdditiveKind,
+  isServiceWorkload,
+  objectKey,
+  type ProjectState,
+  podLabels,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
 import type { MappedService, ServiceDependency } from '../mapping/result.ts'
-import { countReplicas, hasNoCompletions } from '../service-state.ts'
 import { readConfigHash, readTemplateAnnotation, withTemplateAnnotation } from './config-hash.ts'
 import { listReruns, needsNewJob, withReruns } from './reruns.ts'
-import { isServiceWorkload, objectKey, type ProjectState, podLabels, serviceName } from './state.ts'
 import type { WaitLimits } from './wait-limits.ts'
 
 /** Its workload has its config hash. */
@@ -30,30 +38,18 @@ export interface DesiredProject {
   readonly services: readonly DesiredService[]
 }
 
-export interface ServicePlan {
-  readonly name: string
-  readonly workload: Manifest
-  /** The objects that must exist before its pods do. */
-  readonly resources: readonly Manifest[]
-  readonly declaredDependencies: readonly ServiceDependency[]
-  /** Those of them that are part of the plan. */
+export interface ServicePlan extends ServiceWrites {
   readonly dependsOn: readonly ServiceDependency[]
+  readonly declaredDependencies: readonly ServiceDependency[]
   readonly limits: WaitLimits
   readonly profiles?: readonly string[] | undefined
-  /** The workloads that must be gone first: one of another kind, or a Job that runs again. */
-  readonly replaced: readonly Listed[]
 }
 
-export interface ProjectPlan {
+export interface ProjectPlan extends ProjectWrites {
   readonly state: ProjectState
   /** All objects to apply: the shared ones, and then those of each service. */
   readonly manifests: readonly Manifest[]
-  /** The Namespace, the claims and the networks' policies. */
-  readonly shared: readonly Manifest[]
-  /** Dependencies come first. */
   readonly services: readonly ServicePlan[]
-  /** The objects to delete. Never claims or Secrets. */
-  readonly obsolete: readonly Listed[]
   /** The workloads that keep running although their service has left the file. */
   readonly orphans: readonly Listed[]
 }
@@ -69,9 +65,6 @@ export interface PlanOptions {
   readonly scalesJobs?: boolean | undefined
 }
 
-/** Others also write to a Namespace or claim, and a Secret is named after its content. */
-const ADDITIVE_KINDS = new Set(['Namespace', 'PersistentVolumeClaim', 'Secret'])
-
 export function planProject(desired: DesiredProject, state: ProjectState, options: PlanOptions): ProjectPlan {
   const services = desired.services.map((service, index) =>
     planService(service, desired.services.slice(0, index), state, options),
@@ -85,7 +78,7 @@ export function planProject(desired: DesiredProject, state: ProjectState, option
   const wanted = new Set(manifests.map(({ object }) => objectKey(object)))
   const replaced = services.flatMap((service) => service.replaced)
   const unwanted = state.own.filter(
-    (each) => !wanted.has(objectKey(each.object)) && !ADDITIVE_KINDS.has(each.type.kind) && !replaced.includes(each),
+    (each) => !wanted.has(objectKey(each.object)) && !isAdditiveKind(each.type.kind) && !replaced.includes(each),
   )
   const isOrphan = ({ object }: Listed): boolean => !options.declaredServices.has(serviceName(object) ?? '')
   const remaining = unwanted.filter((each) => isServiceWorkload(each) && !(options.removeOrphans && isOrphan(each)))
@@ -162,5 +155,5 @@ function isNeededBy(workload: ApiObject, object: ApiObject): boolean {
 }
 
 function toManifest(object: ApiObject, source: string): Manifest {
-  return { object, source, duplicateFields: [], isAdditive: ADDITIVE_KINDS.has(object.kind) }
+  return { object, source, duplicateFields: [], isAdditive: isAdditiveKind(object.kind) }
 }

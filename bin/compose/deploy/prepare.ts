@@ -2,13 +2,15 @@
 
 import { NAMESPACES } from '../../../lib/client/resources.ts'
 import { hasPermission, permissionFor } from '../../../lib/domain/operations/client/permissions.ts'
+import { dryRunProject } from '../../../lib/domain/operations/compose/dry-run.ts'
+import { type Problem, ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { isServiceWorkload, type ProjectState, readProjectState } from '../../../lib/domain/operations/compose/state.ts'
 import type { Change } from '../../../lib/domain/operations/rollout/change.ts'
 import { isUnchanged, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
 import { checkDetachments, warnOfMovedMounts } from '../data/check.ts'
 import { readDeployedAttachments } from '../data/record.ts'
 import { warnOfTwin } from '../data/twin.ts'
 import { readUnmountedData } from '../data/unmounted-data.ts'
-import { type Problem, ProjectError } from '../error.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
 import type { Revision } from '../revisions/revision.ts'
 import type { ComposeProject } from '../schema.ts'
@@ -17,7 +19,6 @@ import { checkBlankedValues } from '../variables/index.ts'
 import { checkPlan } from './checks.ts'
 import { listDeclaredServices } from './declared-services.ts'
 import { withDirectory, withoutDirectory } from './directory-record.ts'
-import { dryRunProject } from './dry-run.ts'
 import { findMissingInputs, listInputs, warnOfMissingInputs, withInputs, withoutInputs } from './input-record.ts'
 import type { Operation } from './operation.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './ownership.ts'
@@ -25,7 +26,6 @@ import { type ProjectPlan, planProject } from './plan.ts'
 import { isPublishingService, warnOfUncheckedPorts } from './ports.ts'
 import { selectDesired, selectServices } from './selection.ts'
 import { listClosedNetworks, warnOfSharedNetworks } from './shared-networks.ts'
-import { isServiceWorkload, type ProjectState, readProjectState } from './state.ts'
 import { warnOfRemovedUploads } from './warnings.ts'
 
 /** A plan that has passed its checks. The transaction has its dry-run results. */
@@ -98,7 +98,9 @@ export async function findProblems(
 ): Promise<Problem[]> {
   // The other objects of a refused project are incomplete.
   const manifests = plan.manifests.filter((each) => refusals.length === 0 || isPublishingService(each))
-  const objections = await dryRunProject(transaction, { ...plan, manifests })
+  const { isNamespaceMissing } = plan.state
+  transaction.planned.clear()
+  const objections = await dryRunProject(transaction, { manifests, isNamespaceMissing, services: plan.services })
   return [...refusals, ...checkPlan(plan), ...objections.map((formatted) => ({ formatted }))]
 }
 

@@ -5,10 +5,15 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { transferOperation } from '../../../crds/machine/volume-transfer.ts'
 import { CLAIMS, PODS, TRANSFERS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
+import { isRunningJob, listServiceExits } from '../../../lib/domain/operations/compose/service-state.ts'
+import {
+  isServiceWorkload,
+  objectsOf,
+  type ProjectState,
+  podSpec,
+} from '../../../lib/domain/operations/compose/state.ts'
 import { isFailure, type ReplicaExit, startExitedPatch } from '../../../lib/domain/workloads/exits.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
-import { isRunningJob, listServiceExits } from '../service-state.ts'
-import { isServiceWorkload, objectsOf, type ProjectState, podSpec } from './state.ts'
 
 /** `compose up` repeats all of them. An apply repeats those that failed, or whose work may be missing from the data. */
 export function listReruns(deployed: ApiObject, state: ProjectState, rerunsTasks = false): ReplicaExit[] {

@@ -2,9 +2,9 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../crds/kind/record.ts'
 import { isWithin } from '../../../lib/domain/compose/names.ts'
+import { podTemplate, serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import type { RolloutProblem } from '../../../lib/domain/server-api/rollout-review.ts'
 import { ENFORCE_LABEL } from '../../../lib/domain/workloads/pod-security.ts'
-import { podTemplate, serviceName } from './state.ts'
 
 const TIME_ZONE_PATHS = ['/etc/localtime', '/etc/timezone', '/usr/share/zoneinfo']
 const RESOURCE_KEYS = '"deploy.resources"'

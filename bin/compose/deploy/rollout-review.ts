@@ -8,6 +8,14 @@ import { CLAIMS, PODS } from '../../../lib/client/resources.ts'
 import { type Labels, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
 import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import { callRoute, type Route } from '../../../lib/domain/operations/client/objects.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { countReplicas, listServicePods } from '../../../lib/domain/operations/compose/service-state.ts'
+import {
+  isServiceWorkload,
+  objectsOf,
+  type ProjectState,
+  podTemplate,
+} from '../../../lib/domain/operations/compose/state.ts'
 import type { Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
 import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import {
@@ -18,13 +26,10 @@ import {
   rolloutReviewPath,
 } from '../../../lib/domain/server-api/rollout-review.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
-import { ProjectError } from '../error.ts'
-import { countReplicas, listServicePods } from '../service-state.ts'
 import { readConfigHash } from './config-hash.ts'
 import { checkExternalSecrets } from './external-secrets.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
 import { describeRolloutProblem } from './rollout-problems.ts'
-import { isServiceWorkload, objectsOf, type ProjectState, podTemplate } from './state.ts'
 
 export interface PlanReview {
   /** By service: the machines on which its new containers may start. It lacks the services that were not reviewed. */

@@ -4,15 +4,20 @@ import { CONFIG_HASH } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { CLAIMS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import {
+  isServiceWorkload,
+  type ProjectState,
+  podTemplate,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
-import { ProjectError } from '../error.ts'
 import type { MappedProject, MappedService } from '../mapping/result.ts'
 import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject, ProjectOutline } from '../schema.ts'
 import { readAppliedManifests } from './applied.ts'
 import { withConfigHashes, withTemplateAnnotation } from './config-hash.ts'
 import type { DesiredProject, DesiredService } from './plan.ts'
-import { isServiceWorkload, type ProjectState, podTemplate, serviceName } from './state.ts'
 import { readWaitLimits } from './wait-limits.ts'
 
 /** Sets the sizes of `--scale` before the mapping, which checks them like those in the file. */

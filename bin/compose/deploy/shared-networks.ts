@@ -12,6 +12,7 @@ import { NAMESPACES, SERVICES } from '../../../lib/client/resources.ts'
 import { readFleetInfo } from '../../../lib/domain/operations/client/fleet-info.ts'
 import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
 import { hasPermission, permissionFor } from '../../../lib/domain/operations/client/permissions.ts'
+import type { ProjectState } from '../../../lib/domain/operations/compose/state.ts'
 import type { Session } from '../../cli/client/session.ts'
 import {
   admissionLabels,
@@ -22,7 +23,6 @@ import {
 } from '../mapping/network-members.ts'
 import { PROJECTS_KEY } from '../mapping/networks.ts'
 import type { ComposeProject } from '../schema.ts'
-import type { ProjectState } from './state.ts'
 
 type Reader = Pick<Session, 'api' | 'signal'>
 

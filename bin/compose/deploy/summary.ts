@@ -7,7 +7,8 @@ import { describeWorkloadChange } from '../../../lib/domain/history/workload-cha
 import { HTTPS_REDIRECT } from '../../../lib/domain/ingress/annotations.ts'
 import { isDryRun } from '../../../lib/domain/operations/apply/apply.ts'
 import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
-import { hasWritten, isUnchanged, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
+import { objectsOf } from '../../../lib/domain/operations/compose/state.ts'
+import { isUnchanged, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
 import { UNMOUNTED_IMAGE_VOLUME } from '../../../lib/domain/workloads/container-files.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
@@ -18,7 +19,6 @@ import { listInterruptions } from './interruptions.ts'
 import type { Operation } from './operation.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
 import type { Prepared } from './prepare.ts'
-import { objectsOf } from './state.ts'
 import { listPlanWarnings } from './warnings.ts'
 
 export function reportPlan({ transaction, options, report }: Operation, { plan, warnings, restored }: Prepared): void {
@@ -61,9 +61,10 @@ export async function reportDryRun({ transaction, report }: Operation, plan: Pro
 export async function reportResult(
   { transaction, options, report }: Operation,
   { plan, restored }: Prepared,
+  hasWritten: boolean,
 ): Promise<void> {
-  if (restored && !hasWritten(transaction)) report.note('the project already matches its last successful apply')
-  if (!hasWritten(transaction)) return
+  if (restored && !hasWritten) report.note('the project already matches its last successful apply')
+  if (!hasWritten) return
   const isWaiting = options.wait || options.atomic
   const warnings = isWaiting ? await readImageVolumeWarnings(transaction.session, plan).catch(() => []) : []
   for (const warning of warnings) report.warn(warning)

@@ -1,13 +1,10 @@
 /** Derives from a service's keys when a wait for it gives up, as Compose would. Pure. */
+import type { Limits } from '../../../crds/rollout/compose-plan.ts'
 import { parseDurationMs } from '../mapping/duration.ts'
 import type { ComposeService } from '../schema.ts'
 
 /** Without a value, only the timeout ends the wait. */
-export interface WaitLimits {
-  /** How long Docker may take to call a container unhealthy. */
-  readonly unhealthyAfterMs?: number | undefined
-  /** The wait fails after this many restarts of a container. */
-  readonly maxRestarts?: number | undefined
+export interface WaitLimits extends Readonly<Limits> {
   /** The time for stopping and starting that is added to the default timeout. */
   readonly extraTimeMs?: number | undefined
 }

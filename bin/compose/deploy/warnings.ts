@@ -2,10 +2,10 @@
 import { posix } from 'node:path'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { CLAIMS } from '../../../lib/client/resources.ts'
+import { isServiceWorkload, objectKey, podSpec, serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { listDeletions, type ProjectPlan } from './plan.ts'
-import { isServiceWorkload, objectKey, podSpec, serviceName } from './state.ts'
 
 const MAX_NAMED_FILES = 5
 

@@ -1,9 +1,9 @@
 /** Checks that the machines can run the images from the user's Docker. */
 
 import { canRun } from '../../../lib/domain/images/holders.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { fleetArchitectures } from '../../cli/images/index.ts'
-import { ProjectError } from '../error.ts'
 import { inspectPlatform } from './docker.ts'
 import type { LocalImage } from './local-image.ts'
 import type { ProjectImage } from './project-images.ts'

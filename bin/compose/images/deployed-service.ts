@@ -4,8 +4,13 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import { workloadName } from '../../../lib/domain/compose/names.ts'
-import { isServiceWorkload, objectsOf, type ProjectState, podSpec } from '../deploy/state.ts'
-import { listServicePods } from '../service-state.ts'
+import { listServicePods } from '../../../lib/domain/operations/compose/service-state.ts'
+import {
+  isServiceWorkload,
+  objectsOf,
+  type ProjectState,
+  podSpec,
+} from '../../../lib/domain/operations/compose/state.ts'
 
 export interface RunningImage {
   readonly machine: string

@@ -2,6 +2,7 @@
 // biome-ignore lint/style/noRestrictedImports: build output is streamed
 import { spawn } from 'node:child_process'
 import type { Writable } from 'node:stream'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
 import { isProgramMissing } from '../../../lib/os/command.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import {
@@ -12,7 +13,6 @@ import {
   platformFlags,
   TRANSFER_TIMEOUT_MS,
 } from '../../cli/images/docker.ts'
-import { ProjectError } from '../error.ts'
 import type { ComposeProject } from '../project.ts'
 import { LocalImage } from './local-image.ts'
 

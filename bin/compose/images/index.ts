@@ -1,19 +1,18 @@
 /** Chooses the image of each service: a build from the user's Docker, or a registry's image by its digest. */
 
 import { toNamespaceReference } from '../../../crds/image/reference.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
+import type { PinChanges } from '../../../crds/rollout/compose-plan.ts'
 import { namespaceName } from '../../../lib/domain/compose/names.ts'
-import { errorMessage } from '../../../lib/util/errors.ts'
+import { collectProblems, ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { isServiceWorkload, type ProjectState } from '../../../lib/domain/operations/compose/state.ts'
 import { openProjectStore } from '../../cli/images/index.ts'
-import { isServiceWorkload, type ProjectState } from '../deploy/state.ts'
-import { collectProblems, ProjectError } from '../error.ts'
 import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject } from '../project.ts'
 import { matchArchitectures } from './architecture.ts'
 import { deliverBuilds } from './deliver.ts'
 import { mainContainer } from './deployed-service.ts'
 import { buildReference, isBuildReference } from './local-image.ts'
-import { savePins, toPinnedReferences } from './pin-record.ts'
+import { planPins, toPinnedReferences } from './pin-record.ts'
 import { choosePins, type ImageContext, omitLoadedImages } from './pins.ts'
 import { listProjectImages, type ProjectImage } from './project-images.ts'
 import { overridePolicy } from './pull-policy.ts'
@@ -35,8 +34,8 @@ export interface PreparedImages {
   readonly warnings: readonly string[]
   /** Sends the images that the fleet lacks, once the namespace exists. Rejects if no machine received them. */
   send(): Promise<void>
-  /** Stores the digests for later applies, once the namespace exists. */
-  record(): Promise<void>
+  /** The digests to store for later applies. */
+  readonly pins: PinChanges
 }
 
 interface Choice {
@@ -51,7 +50,7 @@ export async function prepareImages(
   project: ComposeProject,
   options: ImageOptions,
 ): Promise<PreparedImages> {
-  const { session, state, recorded, report } = context
+  const { session, state, recorded } = context
   const entries = Object.entries(project.services).filter(([name]) => options.services.has(name))
   const selected = new Map(entries.map(([name, settings]) => [name, overridePolicy(settings, options.pull)]))
   // Another service may build the image of a selected one.
@@ -67,12 +66,7 @@ export async function prepareImages(
   return {
     ...builds,
     references: new Map([...toPinnedReferences(project, pins), ...builds.references]),
-    record: () =>
-      savePins(session, state.namespace, recorded, pins).catch((error: unknown) => {
-        // A quota may forbid the record. The workloads have the digests too, but an outdated record would override them.
-        if (recorded.length > 0 || !isApiError(error, 403)) throw error
-        report.warn(`the images' digests will not outlast "flotilla compose down": ${errorMessage(error)}`)
-      }),
+    pins: planPins(recorded, pins),
   }
 }
 
@@ -80,7 +74,7 @@ async function prepareBuilds(
   context: ImageContext,
   project: ComposeProject,
   { dryRun = false, noBuild = false, dockerProblem }: ImageOptions,
-): Promise<Omit<PreparedImages, 'record'>> {
+): Promise<Omit<PreparedImages, 'pins'>> {
   const { session, state } = context
   const { found, absent, warnings } = await resolveImages(context, project, { noBuild, dockerProblem })
   const store = await openProjectStore(session, namespaceName(project.name))

@@ -7,11 +7,11 @@ import type { PullRequest, PullResult } from '../../../lib/domain/agent-api/imag
 import { MAX_REGISTRY_REFUSALS, requestPull } from '../../../lib/domain/images/request-pull.ts'
 import { UnreachableError } from '../../../lib/domain/operations/client/failure.ts'
 import { readFleetInfo } from '../../../lib/domain/operations/client/fleet-info.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import type { ProjectState } from '../../../lib/domain/operations/compose/state.ts'
 import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { printable } from '../../../lib/util/printable.ts'
-import type { ProjectState } from '../deploy/state.ts'
-import { ProjectError } from '../error.ts'
 import type { Reporter } from '../report.ts'
 
 export interface PullContext {

@@ -4,14 +4,16 @@ import { createHash } from 'node:crypto'
 import * as z from 'zod'
 import { normalizeReference } from '../../../crds/image/reference.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
+import type { PinChanges } from '../../../crds/rollout/compose-plan.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { CONFIG_MAPS, NAMESPACES } from '../../../lib/client/resources.ts'
+import { CONFIG_MAPS } from '../../../lib/client/resources.ts'
 import { Digest } from '../../../lib/domain/agent-api/image-pulls.ts'
 import { workloadName } from '../../../lib/domain/compose/names.ts'
-import { createObject, deleteObject, patchObject, readObject } from '../../../lib/domain/operations/client/objects.ts'
+import { deleteObject, readObject } from '../../../lib/domain/operations/client/objects.ts'
+import { PIN_RECORD } from '../../../lib/domain/operations/compose/records.ts'
+import { isServiceWorkload } from '../../../lib/domain/operations/compose/state.ts'
 import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
-import { isServiceWorkload } from '../deploy/state.ts'
 import type { ComposeProject } from '../schema.ts'
 import { mainContainer } from './deployed-service.ts'
 
@@ -25,75 +27,49 @@ const Pin = z.object({
 })
 export type Pin = z.infer<typeof Pin>
 
-const RECORD_NAME = 'flotilla-compose-images'
 /** The pins of earlier tags are kept for a return to them, up to this number per service. */
 const MAX_PINS_PER_SERVICE = 10
 
 /** Newest first. A user who may not read them gets the digests from the workloads, and a warning when they are saved. */
 export async function readPins({ api, signal }: Client, namespace: string): Promise<Pin[]> {
-  const record = await readObject(api, CONFIG_MAPS, RECORD_NAME, { namespace, signal }).catch(ignoreApiError(403, 404))
+  const record = await readObject(api, CONFIG_MAPS, PIN_RECORD, { namespace, signal }).catch(ignoreApiError(403, 404))
   const entries = Object.values(record?.data ?? {})
   const pins = entries.flatMap((entry) => Pin.safeParse(tryParseObject(entry)).data ?? [])
   return pins.toSorted((a, b) => b.resolvedAtMs - a.resolvedAtMs)
 }
 
-/** Writes only the pins that differ from `recorded`, and so leaves a concurrent change of another one in place. */
-export async function savePins(
-  { api, signal }: Client,
-  namespace: string,
-  recorded: readonly Pin[],
-  pins: readonly Pin[],
-): Promise<void> {
+/** Has only the pins that differ from `recorded`. Pure. */
+export function planPins(recorded: readonly Pin[], pins: readonly Pin[]): PinChanges {
   const changed = pins.filter((pin) => !recorded.includes(pin))
-  if (changed.length === 0) return
-  const data = Object.fromEntries(changed.map((pin) => [toKey(pin), JSON.stringify(pin)]))
   const expired = changed.flatMap(({ service }) =>
     recorded.filter((pin) => pin.service === service && !pins.includes(pin)).slice(MAX_PINS_PER_SERVICE),
   )
-  const patch = { data: { ...Object.fromEntries(expired.map((pin) => [toKey(pin), null])), ...data } }
-  const patched = await patchObject(api, CONFIG_MAPS, RECORD_NAME, { namespace, body: patch, signal }).catch(
-    ignoreApiError(404),
+  // A revert keeps the pin of a new tag, because its image may have written data.
+  const renewed = recorded.filter((pin) =>
+    changed.some((each) => toKey(each) === toKey(pin) && each.digest !== pin.digest),
   )
-  if (patched) return
-
-  // An object with an owner does not keep the revert of a first apply from removing the namespace.
-  const { uid } = (await readObject(api, NAMESPACES, namespace, { signal })).metadata
-  const ownerReferences = [{ apiVersion: 'v1', kind: NAMESPACES.kind, name: namespace, uid }]
-  await createObject(
-    api,
-    CONFIG_MAPS,
-    { metadata: { name: RECORD_NAME, ownerReferences }, data },
-    { namespace, signal },
-  )
+  const toEntries = (some: readonly Pin[]) => Object.fromEntries(some.map((pin) => [toKey(pin), JSON.stringify(pin)]))
+  // A quota may forbid the record. The workloads have the digests too, but an outdated record would override them.
+  const isOptional = recorded.length === 0
+  return { set: toEntries(changed), remove: expired.map(toKey), previous: toEntries(renewed), isOptional }
 }
 
 /**
- * Records the digests of the manifests that a rollback returns to, so that the next apply does not deploy a rejected
- * image. That includes the services which a failed apply has not reached.
+ * Returns to the digests of the manifests of a rollback, so that the next apply does not deploy a rejected image. That
+ * includes the services which a failed apply has not reached. Pure.
  */
-export async function restorePins(client: Client, namespace: string, manifests: readonly ApiObject[]): Promise<void> {
-  const recorded = await readPins(client, namespace)
+export function planRestoredPins(recorded: readonly Pin[], manifests: readonly ApiObject[]): PinChanges {
   const workloads = manifests.filter((object) => isServiceWorkload({ object }))
   const references = new Map(workloads.map((workload) => [workload.metadata.name, mainContainer(workload)?.image]))
   const restored = recorded.map((pin) => {
     const [tagged = '', digest] = references.get(workloadName(pin.service))?.split('@') ?? []
     return digest && digest !== pin.digest && normalizeReference(tagged) === pin.image ? { ...pin, digest } : pin
   })
-  await savePins(client, namespace, recorded, restored)
-}
-
-/** Takes back the renewals since `earlier` was read. The pin of a new tag stays, because its image may have written data. */
-export async function revertPins(client: Client, namespace: string, earlier: readonly Pin[]): Promise<void> {
-  if (earlier.length === 0) return
-  const recorded = await readPins(client, namespace)
-  const reverted = recorded.map(
-    (pin) => earlier.find((each) => toKey(each) === toKey(pin) && each.digest !== pin.digest) ?? pin,
-  )
-  await savePins(client, namespace, recorded, reverted)
+  return planPins(recorded, restored)
 }
 
 export async function deletePins({ api, signal }: Client, namespace: string): Promise<void> {
-  await deleteObject(api, CONFIG_MAPS, RECORD_NAME, { namespace, signal }).catch(ignoreApiError(404))
+  await deleteObject(api, CONFIG_MAPS, PIN_RECORD, { namespace, signal }).catch(ignoreApiError(404))
 }
 
 /** By service, `NAME:TAG@DIGEST` for the tag that its file names now. Pure. */

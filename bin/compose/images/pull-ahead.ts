@@ -1,12 +1,12 @@
 /** Puts the images of new containers on their machines, while the old containers still run. */
 
 import type { PullRequest } from '../../../lib/domain/agent-api/image-pulls.ts'
+import { collectProblems } from '../../../lib/domain/operations/compose/error.ts'
+import { countReplicas } from '../../../lib/domain/operations/compose/service-state.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { readConfigHash } from '../deploy/config-hash.ts'
 import type { Operation } from '../deploy/operation.ts'
 import type { ProjectPlan } from '../deploy/plan.ts'
-import { collectProblems } from '../error.ts'
-import { countReplicas } from '../service-state.ts'
 import { listServiceMachines, mainContainer } from './deployed-service.ts'
 import { type MachinePull, type MachineResult, type PullContext, pullOnMachines } from './machine-pulls.ts'
 

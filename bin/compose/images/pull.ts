@@ -6,16 +6,17 @@ import { NAMESPACES } from '../../../lib/client/resources.ts'
 import { namespaceName, projectLabels } from '../../../lib/domain/compose/names.ts'
 import { requireFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import { createObject } from '../../../lib/domain/operations/client/objects.ts'
+import { collectProblems, ProjectError } from '../../../lib/domain/operations/compose/error.ts'
+import { withProjectLock } from '../../../lib/domain/operations/compose/lock.ts'
+import { writePins } from '../../../lib/domain/operations/compose/records.ts'
+import { readProjectState } from '../../../lib/domain/operations/compose/state.ts'
 import type { Session } from '../../cli/client/session.ts'
 import { findForeignOwner, findNamesake } from '../deploy/ownership.ts'
-import { readProjectState } from '../deploy/state.ts'
-import { collectProblems, ProjectError } from '../error.ts'
-import { withProjectLock } from '../lock.ts'
 import type { Reporter } from '../report.ts'
 import type { ComposeProject, ComposeService } from '../schema.ts'
 import { findDeployedImage, listServiceMachines } from './deployed-service.ts'
 import { listCandidates } from './machine-pulls.ts'
-import { type Pin, readPins, savePins } from './pin-record.ts'
+import { type Pin, planPins, readPins } from './pin-record.ts'
 import { choosePins, omitLoadedImages, type PinContext } from './pins.ts'
 import { listProjectImages, type ProjectImage } from './project-images.ts'
 import { pullWithProgress } from './pull-ahead.ts'
@@ -55,7 +56,7 @@ export async function pullProject(
       report.note(`skipped ${name}, which is built, loaded or never pulled`)
     const pins = (await collectProblems(images.map((image) => pullOrWarn(context, image, options)))).flat()
     if (pins.length > 0 && state.isNamespaceMissing) await createNamespace(session, project.name)
-    await savePins(session, namespace, recorded, pins)
+    await writePins(session, namespace, planPins(recorded, pins))
     for (const { service, image, digest } of pins.filter((pin) => Object.hasOwn(project.services, pin.service))) {
       const isDeployed = findDeployedImage(state, service)?.endsWith(digest)
       const outcome = isDeployed ? 'is up to date' : 'was pulled; "flotilla compose up" deploys it'

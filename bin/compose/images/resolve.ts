@@ -1,7 +1,7 @@
 /** Finds or builds each image of a project on the user's Docker. */
 
 import { limiter } from '../../../lib/async/limiter.ts'
-import { ProjectError } from '../error.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
 import type { ComposeProject } from '../project.ts'
 import { type BuildRequest, buildImages, CONCURRENT_INSPECTIONS } from './build.ts'
 import { inspectImage, tryPull } from './docker.ts'

@@ -3,6 +3,7 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Ingress } from '../../../lib/domain/ingress/class.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { Routing } from '../../cli/ingress/objects.ts'
 import {
@@ -16,7 +17,6 @@ import {
   normalizeHosts,
   type Route,
 } from '../../cli/ingress/route.ts'
-import { ProjectError } from '../error.ts'
 import type { ServiceContext } from './context.ts'
 import { EXTENSION } from './extension.ts'
 import { listContainerPorts, readinessSettings } from './ports.ts'

@@ -3,14 +3,19 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../lib/client/resources.ts'
 import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import { assess } from '../../../lib/domain/operations/client/diagnosis.ts'
+import { hasCurrentTemplate } from '../../../lib/domain/operations/compose/conditions.ts'
+import { listContainers, type ServiceContainer } from '../../../lib/domain/operations/compose/service-state.ts'
+import {
+  isServiceWorkload,
+  objectsOf,
+  type ProjectState,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import { isReady } from '../../../lib/domain/workloads/pod-state.ts'
 import { toPodRun } from '../../../lib/domain/workloads/runs.ts'
 import { judgeStartup, RELAPSE_FACTOR, STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
 import { explainFailedStart, unhealthyAfterMs } from '../commands/container-status.ts'
-import { hasCurrentTemplate } from '../deploy/conditions.ts'
-import { isServiceWorkload, objectsOf, type ProjectState, serviceName } from '../deploy/state.ts'
-import { listContainers, type ServiceContainer } from '../service-state.ts'
 
 /** Less than `--wait` demands after a crash, so that a service that has just passed it is not failing. */
 const RECOVERED = { condition: 'healthy', replicas: 1, periodMs: STABILITY_PERIOD_MS / RELAPSE_FACTOR } as const

@@ -2,14 +2,20 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { CLAIMS, SECRETS } from '../../../lib/client/resources.ts'
 import { specOf } from '../../../lib/domain/history/content.ts'
+import { isStopped, withStop } from '../../../lib/domain/operations/compose/service-state.ts'
+import {
+  isServiceWorkload,
+  objectKey,
+  type ProjectState,
+  podTemplate,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import { podSources } from '../../../lib/domain/workloads/pod-sources.ts'
 import { readAppliedManifests } from '../deploy/applied.ts'
 import { readConfigHash } from '../deploy/config-hash.ts'
 import { listRecordedDirectories, withDirectory } from '../deploy/directory-record.ts'
 import { type DesiredService, type ProjectPlan, planProject } from '../deploy/plan.ts'
-import { isServiceWorkload, objectKey, type ProjectState, podTemplate, serviceName } from '../deploy/state.ts'
 import { orderByDependencies } from '../mapping/index.ts'
-import { isStopped, withStop } from '../service-state.ts'
 import type { Revision } from './revision.ts'
 
 export function planRollback(revision: Revision, state: ProjectState): ProjectPlan {

@@ -2,14 +2,20 @@
 import { createHash } from 'node:crypto'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { PODS } from '../../../lib/client/resources.ts'
+import { listContainers, type ServiceContainer } from '../../../lib/domain/operations/compose/service-state.ts'
+import {
+  isServiceWorkload,
+  objectKey,
+  objectsOf,
+  type ProjectState,
+  serviceName,
+} from '../../../lib/domain/operations/compose/state.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
 import { canonicalJson } from '../../../lib/encoding/json.ts'
 import { readAppliedManifests, toConfiguration } from '../deploy/applied.ts'
 import { readConfigHash } from '../deploy/config-hash.ts'
 import { withoutInputs } from '../deploy/input-record.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from '../deploy/plan.ts'
-import { isServiceWorkload, objectKey, objectsOf, type ProjectState, serviceName } from '../deploy/state.ts'
-import { listContainers, type ServiceContainer } from '../service-state.ts'
 
 /** By the label value of each service, the settings of its rollout, which its objects do not contain. */
 export type RolloutSettings = Readonly<Record<string, Pick<ServicePlan, 'name' | 'dependsOn' | 'limits' | 'profiles'>>>

@@ -3,19 +3,15 @@ import { gunzipSync, gzipSync } from 'node:zlib'
 import { ROLLBACK_IMAGES } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
-import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
+import { HISTORY_KEY, HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
 import { SECRETS } from '../../../lib/client/resources.ts'
 import { projectLabels } from '../../../lib/domain/compose/names.ts'
 import { toImageUser } from '../../../lib/domain/images/usage.ts'
-import { applyObject } from '../../../lib/domain/manifests/apply-object.ts'
+import type { ProjectState } from '../../../lib/domain/operations/compose/state.ts'
 import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
-import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
 import { canonicalJson } from '../../../lib/encoding/json.ts'
-import type { ProjectState } from '../deploy/state.ts'
 import type { History } from './revision.ts'
 
-/** Another format needs another key. */
-const DATA_KEY = 'v1.json.gz'
 const MAX_HISTORY_BYTES = 32 * 2 ** 20
 
 export function isHistory({ type, name }: Listed): boolean {
@@ -25,7 +21,7 @@ export function isHistory({ type, name }: Listed): boolean {
 /** Empty if the Secret is missing or damaged. The next apply then starts a new history. */
 export function readHistory({ own }: ProjectState): History {
   const secret = own.find(isHistory)
-  const encoded = String(recordAt(secret?.object, 'data')?.[DATA_KEY] ?? '')
+  const encoded = String(recordAt(secret?.object, 'data')?.[HISTORY_KEY] ?? '')
   try {
     return JSON.parse(gunzipSync(Buffer.from(encoded, 'base64'), { maxOutputLength: MAX_HISTORY_BYTES }).toString())
   } catch {
@@ -33,10 +29,9 @@ export function readHistory({ own }: ProjectState): History {
   }
 }
 
-/** Sends no write if the history is unchanged. */
-export async function writeHistory({ api, signal }: Client, state: ProjectState, history: History): Promise<void> {
+export function toHistorySecret(state: ProjectState, history: History): ApiObject {
   const images = new Set(listRetainedObjects(history).flatMap((object) => [...toImageUser(object).references]))
-  const secret = {
+  return {
     apiVersion: 'v1',
     kind: SECRETS.kind,
     metadata: {
@@ -45,9 +40,8 @@ export async function writeHistory({ api, signal }: Client, state: ProjectState,
       labels: { ...projectLabels(state.label) },
       annotations: { [ROLLBACK_IMAGES]: [...images].toSorted().join(',') },
     },
-    data: { [DATA_KEY]: gzipSync(canonicalJson(history)).toString('base64') },
+    data: { [HISTORY_KEY]: gzipSync(canonicalJson(history)).toString('base64') },
   }
-  await applyObject(api, SECRETS, secret, { dryRun: false, isAdditive: true, signal })
 }
 
 /** The manifests whose Secrets and images a rollback may need. */

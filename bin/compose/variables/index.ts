@@ -1,9 +1,9 @@
 /** Keeps a checkout that lacks a variable or an env file from blanking what is deployed. Messages contain no values. */
 import { relative } from 'node:path'
 import { BUILD_REGISTRY } from '../../../crds/image/reference.ts'
+import { isServiceWorkload, type ProjectState, serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import { describeMissingVariables, readInputs } from '../deploy/input-record.ts'
 import type { ProjectPlan, ServicePlan } from '../deploy/plan.ts'
-import { isServiceWorkload, type ProjectState, serviceName } from '../deploy/state.ts'
 import type { ComposeProject } from '../schema.ts'
 import { listSetVariables } from './record.ts'
 import { readSettings, type Setting } from './settings.ts'

@@ -1,7 +1,7 @@
 /** Remembers which environment variables had a value when a service was taken down. Only names are stored. Pure. */
 
 import { SET_VARIABLES } from '../../../crds/keys/compose.ts'
-import { isServiceWorkload, type ProjectState, serviceName } from '../deploy/state.ts'
+import { isServiceWorkload, type ProjectState, serviceName } from '../../../lib/domain/operations/compose/state.ts'
 import { readSettings } from './settings.ts'
 
 /** `services` are label values. */

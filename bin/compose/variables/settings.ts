@@ -5,8 +5,8 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../crds/kind/record.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isOfType, SERVICES } from '../../../lib/client/resources.ts'
+import { podAnnotations, podSpec } from '../../../lib/domain/operations/compose/state.ts'
 import { isSecretArgumentName } from '../../../lib/domain/workloads/secret-arguments.ts'
-import { podAnnotations, podSpec } from '../deploy/state.ts'
 
 export interface Setting {
   /** The service's key in the Compose file. */

@@ -1,7 +1,6 @@
 /** The console's fastify application: static files, sessions, watches and the proxy to the Kubernetes API. */
 import { type IncomingMessage, type RequestListener, type Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
-import { join } from 'node:path'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import { DIAGNOSIS_PATH } from '../../../lib/domain/diagnosis/report.ts'
 import { LOGS_PATH } from '../../../lib/domain/logs/api.ts'
@@ -124,8 +123,8 @@ function addSessionRoutes(app: FastifyInstance, { sessions, upstream }: AppOptio
   })
 }
 
-function addProjectRoutes(app: FastifyInstance, { sessions, upstream, page }: AppOptions): void {
-  const commands = new ProjectCommands(upstream, join(page, '..', 'flotilla.js'))
+function addProjectRoutes(app: FastifyInstance, { sessions, upstream }: AppOptions): void {
+  const commands = new ProjectCommands(upstream)
   app.post<{ Body: string }>(ROLLBACK_PATH, async (request) =>
     commands.rollBack(authenticate(sessions, request), parseObject(request.body)),
   )

@@ -1,17 +1,16 @@
-/**
- * Runs `flotilla compose rollback`, `stop` and `start` with the user's credentials. Each is a separate process, because
- * the shared console is part of the server, which a tenant's project must not slow down or enlarge.
- */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { delimiter, join } from 'node:path'
+/** Runs `flotilla compose rollback`, `stop` and `start` with the user's credentials. */
+
+import { gunzipSync } from 'node:zlib'
 import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
+import { recordAt } from '../../../crds/kind/record.ts'
+import { HISTORY_KEY, HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
+import type { FailoverOptions } from '../../../lib/client/failover.ts'
 import { objectPath, SECRETS } from '../../../lib/client/resources.ts'
 import { namespaceName } from '../../../lib/domain/compose/names.ts'
 import type { RollbackResult } from '../../../lib/domain/server-api/project-commands.ts'
-import { type CommandResult, run, toolEnv } from '../../../lib/os/command.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import type { ProjectCommand } from './compose-session.ts'
 import { requestUpstream } from './proxy.ts'
 import { HttpError } from './responses.ts'
 import type { UserSession } from './sessions.ts'
@@ -27,19 +26,18 @@ interface Project {
 }
 
 const MAX_RUNNING = 3
-const HEAP_LIMIT = '--max-old-space-size=192'
+/** The shared console is part of the server, which a tenant's record must not enlarge more than a request could. */
+const MAX_HISTORY_BYTES = 4 * 2 ** 20
 const TIMEOUT_MS = 30 * 60_000
 
 export class ProjectCommands {
   readonly #upstream: Upstream
-  readonly #program: string
   /** The user of each running command, by namespace. The loopback console's only user has no name. */
   readonly #running = new Map<string, string | undefined>()
   readonly #closed = new AbortController()
 
-  constructor(upstream: Upstream, program: string) {
+  constructor(upstream: Upstream) {
     this.#upstream = upstream
-    this.#program = program
   }
 
   /** Takes an unchecked `RollbackRequest`. */
@@ -49,7 +47,7 @@ export class ProjectCommands {
     // A repeated rollback would bring back the deployment that the first one reverted.
     if (confirmed !== undefined && confirmed !== version)
       throw new HttpError(409, 'The project has changed since the preview. Close this dialog and review it again.')
-    const output = await this.#compose(user, project, ['rollback', confirmed === undefined ? '--dry-run' : '--wait'])
+    const output = await this.#compose(user, project, { action: confirmed === undefined ? 'preview' : 'rollback' })
     return { version, output }
   }
 
@@ -58,66 +56,68 @@ export class ProjectCommands {
     if (action !== 'stop' && action !== 'start') throw new HttpError(400, '"action" must be "stop" or "start"')
     if (typeof service !== 'string' || !/^\w[\w.-]{0,252}$/.test(service))
       throw new HttpError(400, '"service" must be the name of a Compose service')
-    return { output: await this.#compose(user, await this.#readProject(user, namespace), [action, service]) }
+    return { output: await this.#compose(user, await this.#readProject(user, namespace), { action, service }) }
   }
 
   /** Returns the output. The command continues if the browser disconnects. */
-  async #compose(user: UserSession, { name, namespace }: Project, command: readonly string[]): Promise<string> {
+  async #compose(user: UserSession, { name, namespace }: Project, command: ProjectCommand): Promise<string> {
     const isUserBusy = user.name !== undefined && [...this.#running.values()].includes(user.name)
     if (isUserBusy || this.#running.has(namespace) || this.#running.size >= MAX_RUNNING)
       throw new HttpError(429, 'Another rollback, stop or start is in progress. Try again when it has finished.')
-    const args = ['compose', '-p', name, ...command]
     this.#running.set(namespace, user.name)
-    const { code, stdout, stderr } = await this.#runAs(user, args).finally(() => this.#running.delete(namespace))
-    if (code !== 0) throw new HttpError(422, stderr.trim() || `The ${command[0]} failed with exit code ${code}.`)
-    return stderr + stdout
+    try {
+      const { runProjectCommand } = await import('./compose-session.ts')
+      const connection = await this.#connectAs(user)
+      return await withDeadline(this.#closed.signal, TIMEOUT_MS, (signal) =>
+        runProjectCommand(connection, name, command, signal),
+      )
+    } finally {
+      this.#running.delete(namespace)
+    }
   }
 
   close(): void {
     this.#closed.abort()
   }
 
-  /** Also keeps a user without access to the project from starting a process. */
+  /** Also keeps a user without access to the project from starting a command. */
   async #readProject(user: UserSession, namespace: unknown): Promise<Project> {
     if (typeof namespace !== 'string' || namespaceName(namespace) !== namespace)
       throw new HttpError(400, '"namespace" must be the namespace of a Compose project')
     const path = objectPath(SECRETS, HISTORY_SECRET, namespace)
     const { statusCode, body } = await requestUpstream(this.#upstream, user.authHeaders, path, { method: 'GET' })
-    const { metadata, message } = (await body.json()) as ApiObject
+    const secret = (await body.json()) as ApiObject
+    const { metadata, message } = secret
     if (statusCode !== 200 && statusCode !== 404) throw new HttpError(statusCode, String(message))
     const project = metadata?.labels?.[PROJECT_LABEL]
     // A tenant can edit the label, which must not lead an administrator to another project.
     if (project === undefined || namespaceName(project) !== namespace)
       throw new HttpError(404, 'No deployment of this project is recorded. Run "flotilla compose up".')
+    if (isTooLarge(secret))
+      throw new HttpError(413, 'This project is too large for the console. Use "flotilla compose".')
     return { name: project, namespace, version: metadata.resourceVersion ?? '' }
   }
 
-  async #runAs(user: UserSession, args: readonly string[]): Promise<CommandResult> {
+  async #connectAs(user: UserSession): Promise<FailoverOptions> {
     const { source } = this.#upstream
-    if (source.paths) return await this.#run(args, { ...process.env, KUBECONFIG: source.paths.join(delimiter) })
+    const connection = source.load()
+    if (source.paths) return connection
 
     const { authorization = '' } = await user.authHeaders()
-    const { kubeconfig } = source.load()
+    const { kubeconfig } = connection
     kubeconfig.users = [{ name: 'user', token: authorization.replace(/^Bearer /, '') }]
     kubeconfig.contexts = kubeconfig.contexts.map((context) => ({ ...context, user: 'user' }))
-    const directory = await mkdtemp(join(tmpdir(), 'flotilla-compose-'))
-    try {
-      const path = join(directory, 'kubeconfig')
-      await writeFile(path, kubeconfig.exportConfig(), { mode: 0o600 })
-      return await this.#run(args, { ...toolEnv, HOME: directory, KUBECONFIG: path })
-    } finally {
-      await rm(directory, { recursive: true, force: true })
-    }
+    return connection
   }
+}
 
-  #run(args: readonly string[], env: NodeJS.ProcessEnv): Promise<CommandResult> {
-    return run(process.execPath, [HEAP_LIMIT, this.#program, ...args], {
-      env,
-      cwd: process.cwd(),
-      what: 'the command',
-      timeoutMs: TIMEOUT_MS,
-      truncateOutput: true,
-      signal: this.#closed.signal,
-    })
+/** A damaged record is not, and counts as empty. */
+function isTooLarge(history: ApiObject): boolean {
+  const encoded = String(recordAt(history, 'data')?.[HISTORY_KEY] ?? '')
+  try {
+    gunzipSync(Buffer.from(encoded, 'base64'), { maxOutputLength: MAX_HISTORY_BYTES })
+    return false
+  } catch (error) {
+    return error instanceof RangeError
   }
 }

@@ -1,6 +1,8 @@
 /** The names and labels of a Compose project's objects. Pure. */
+
 import { createHash } from 'node:crypto'
 import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
+import type { Metadata, OwnerReference } from '../../../crds/kind/kind.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { checkLabelValue } from '../../../crds/kubernetes/shared/names.ts'
 
@@ -52,3 +54,11 @@ export function isWithin(path: string, directory: string): boolean {
 
 /** Ends the name of the Service that publishes a service's ports. */
 export const PUBLISHED_SUFFIX = '-published'
+
+/** The Lease that a deployment or a command holds while it changes the project. */
+export const LOCK_NAME = 'flotilla-compose'
+
+/** An object with an owner does not keep `delete` or a revert from removing the namespace. */
+export function ownedByNamespace({ name, uid = '' }: Metadata): OwnerReference[] {
+  return [{ apiVersion: 'v1', kind: 'Namespace', name, uid }]
+}

@@ -1,6 +1,7 @@
 /** What the server, the controller and the commands agree on about a Rollout (docs/design/rollouts.md). Pure. */
 import type { Metadata } from '../../../crds/kind/kind.ts'
 import type { Rollout, RolloutSpec, RolloutStatus } from '../../../crds/rollout/rollout.ts'
+import { toJson } from '../../encoding/json.ts'
 
 export type RolloutPhase = NonNullable<RolloutStatus['phase']>
 
@@ -19,9 +20,24 @@ export interface LogPage {
   readonly entries: readonly LogEntry[]
   readonly phase?: RolloutPhase | undefined
   readonly message?: string | undefined
+  /** It was rejected only because its project has changed since it was planned. */
+  readonly isOutdated?: boolean | undefined
 }
 
 const USER_PREFIX = 'flotilla:rollout:'
+
+/** The reason of the condition `Failed`, for a Rollout whose project has changed since it was planned. */
+export const OUTDATED = 'Outdated'
+
+/** In bytes. */
+export function measurePlan({ steps, command }: Plan): number {
+  return Buffer.byteLength(toJson([steps, command?.compose ?? null]))
+}
+
+/** Starts the identity with which a Rollout holds the lock of a Compose project. The origin of its plan follows. */
+export function formatHolderPrefix({ namespace, name }: Metadata): string {
+  return `rollout/${namespace}/${name} of `
+}
 
 export function isFinalPhase(phase: RolloutPhase | undefined): boolean {
   return phase !== undefined && phase !== 'Progressing' && phase !== 'Reverting'

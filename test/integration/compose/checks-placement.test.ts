@@ -2,10 +2,10 @@
 /** The checks that depend on where services run. Compose and the scheduler are real, and the pods are simulated. */
 
 import * as assert from 'uvu/assert'
-import { MOUNT_RECORD } from '../../../bin/compose/deploy/state.ts'
 import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import { ConfigMap } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { MOUNT_RECORD } from '../../../lib/domain/operations/compose/state.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'

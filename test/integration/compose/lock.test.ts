@@ -1,8 +1,8 @@
 // extended, deadline: 180 s
 /** Concurrent commands on one Compose project. Compose is real, and the pods are simulated. */
 import * as assert from 'uvu/assert'
-import { LOCK_NAME } from '../../../bin/compose/lock.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
+import { LOCK_NAME } from '../../../lib/domain/compose/names.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'

@@ -41,7 +41,7 @@ export interface Supervision {
 }
 
 export interface Work<Session extends ApiSession> extends Supervision {
-  /** Checks, writes and waits. Returns the manifests. */
+  /** Checks, writes and waits. Returns the manifests. A `TransactionFailure` is final, and is not reverted. */
   readonly run: (transaction: Transaction<Session>) => Promise<readonly Manifest[]>
   /** The journal refers to these by their index. */
   readonly manifests?: readonly Manifest[]
@@ -51,9 +51,9 @@ export interface Work<Session extends ApiSession> extends Supervision {
   readonly remedy: string
 }
 
-/** Its messages say which changes remain. */
+/** Its messages say which changes remain. `Outdated` means that nothing was changed, and that a new plan may succeed. */
 export class TransactionFailure extends CommandFailure {
-  readonly outcome: 'Rejected' | 'Failed' | 'Reverted' | 'RevertFailed'
+  readonly outcome: 'Rejected' | 'Outdated' | 'Failed' | 'Reverted' | 'RevertFailed'
 
   constructor(outcome: TransactionFailure['outcome'], messages: readonly string[]) {
     super(messages)
@@ -138,6 +138,7 @@ async function applyOrRevert<Session extends ApiSession>(
   } catch (error) {
     transaction.stop(error)
     writeSession.signal.throwIfAborted()
+    if (error instanceof TransactionFailure) throw error
     const cause = interrupted.aborted ? 'interrupted' : describeFailure(error)
     if (!hasWritten(transaction)) throw new TransactionFailure('Rejected', [cause, 'nothing was changed'])
     if (!options.atomic || revoked?.aborted)

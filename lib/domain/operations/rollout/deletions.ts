@@ -13,9 +13,9 @@ import { retryTransient } from '../client/retry.ts'
 import type { ApiSession } from '../client/session.ts'
 import { type Change, isWorkload } from './change.ts'
 import type { Listed } from './references.ts'
-import { describeResult, type Reverted } from './revert.ts'
+import { describeResult } from './revert.ts'
 import { resultOf } from './targets.ts'
-import type { Transaction } from './transaction.ts'
+import type { Reverted, Transaction } from './transaction.ts'
 
 export function toDeletion({ type, namespace, name, object }: Listed): Change {
   return { type, namespace, name, before: object, after: object }
@@ -31,15 +31,20 @@ export async function deleteAndWait(transaction: Transaction, target: Listed, un
   const deletion = toDeletion(target)
   session.signal.throwIfAborted()
   if (!object.metadata.deletionTimestamp) {
+    const isRepeated = deletions.some(({ after }) => after.metadata.uid === object.metadata.uid)
     // Recorded first, because the response may be lost.
-    deletions.push(deletion)
+    if (!isRepeated) deletions.push(deletion)
+    await transaction.checkpoint()
+    // A previous process may already have created the replacement, which is a conflict.
+    const expectedCodes = isRepeated ? [404, 409] : [404]
     await deleteObject(session.api, type, name, {
       namespace,
       propagationPolicy: isWorkload(deletion) ? 'Foreground' : 'Background',
       preconditions: { uid: object.metadata.uid },
       signal: writeSession.signal,
-    }).catch(ignoreApiError(404))
-    await printOutcome(session, { result: { type, name, outcome: 'deleted' }, notes: [], isFailed: false }, options)
+    }).catch(ignoreApiError(...expectedCodes))
+    const outcome = { result: { type, name, outcome: 'deleted' }, notes: [], isFailed: false }
+    if (!isRepeated) await printOutcome(session, outcome, options)
   }
   if (!(await waitUntilGone(session, target, untilMs)))
     throw new Error(
@@ -62,15 +67,20 @@ export async function waitUntilGone(session: ApiSession, target: Reference, unti
   })
 }
 
-/** The last step of a revert. `reverted` are the outcomes of the other writes. Prints its own, and never rejects. */
+/** The last step of a revert. `reverted` are the outcomes of the other writes. Prints its own. */
 export async function recreateDeleted(
   transaction: Transaction,
   reverted: readonly Reverted[],
   untilMs: number,
 ): Promise<Reverted[]> {
+  if (transaction.deletions.length === 0) return []
+  const isRepeated = transaction.progress.reverted !== undefined
+  // A repeated revert would take a recreated object for its replacement, which has the same name.
+  transaction.progress.reverted = reverted
+  await transaction.checkpoint().catch(ignoreApiError(413))
   const results: Reverted[] = []
   for (const change of transaction.deletions.toReversed()) {
-    const outcome = await recreate(transaction, change, reverted, untilMs).catch(
+    const outcome = await recreate(transaction, change, { reverted, untilMs, isRepeated }).catch(
       (error: unknown) => ({ outcome: 'failed', notes: [describeFailure(error)] }) as const,
     )
     const result = { change, ...outcome }
@@ -80,11 +90,17 @@ export async function recreateDeleted(
   return results
 }
 
+interface Recreation {
+  readonly reverted: readonly Reverted[]
+  readonly untilMs: number
+  /** A previous process may have recreated the object. */
+  readonly isRepeated: boolean
+}
+
 async function recreate(
   { writeSession: session, options }: Transaction,
   deletion: Change,
-  reverted: readonly Reverted[],
-  untilMs: number,
+  { reverted, untilMs, isRepeated }: Recreation,
 ): Promise<Omit<Reverted, 'change'>> {
   const { api, signal } = session
   const { type, namespace, name, after: deleted } = deletion
@@ -95,7 +111,8 @@ async function recreate(
   if (!(await waitUntilGone(session, deletion, untilMs))) throw new Error('it is still being deleted')
   const create = async (): Promise<Omit<Reverted, 'change'>> => {
     const current = await readObjectIfExists(api, type, name, { namespace, signal })
-    if (current?.metadata.uid === deleted.metadata.uid) return { outcome: 'unchanged', notes: [] }
+    if (current && (isRepeated || current.metadata.uid === deleted.metadata.uid))
+      return { outcome: 'unchanged', notes: [] }
     if (current !== undefined) return { outcome: 'kept', notes: ['it has already been recreated'] }
     const query = { fieldManager: fieldManagerOf(options) }
     const restored = restoredObject(deleted, undefined)

@@ -21,6 +21,8 @@ export interface JournalRecord
   readonly progress: Progress
 }
 
+const MIN_CONTINUED_WAIT_MS = 60_000
+
 export interface Journal {
   /** Left by an earlier process. */
   readonly record: JournalRecord | undefined
@@ -78,15 +80,19 @@ export async function restoreRecord(
   }
 }
 
-/** Returns the end of a wait on the monotonic clock. A process that continues the wait gets the same deadline. */
+/**
+ * Returns the end of a wait on the monotonic clock. A process that continues the wait gets the same deadline, but at
+ * least the time that the workloads need to return from the same outage.
+ */
 export async function beginWait(transaction: Transaction, name: string): Promise<number> {
   const { progress, timeoutMs } = transaction
-  if (timeoutMs === 0) return deadlineAfter(timeoutMs)
-  if (progress.wait?.name !== name) progress.wait = { name, untilMs: Date.now() + timeoutMs }
-  const { untilMs } = progress.wait
-  await transaction.checkpoint()
+  const storedMs = progress.wait?.name === name ? progress.wait.untilMs - Date.now() : timeoutMs
   // The clock of the previous process may have been ahead.
-  return performance.now() + Math.min(untilMs - Date.now(), timeoutMs)
+  const remainingMs = Math.min(Math.max(storedMs, MIN_CONTINUED_WAIT_MS), timeoutMs)
+  const isAsStored = progress.wait?.name === name && remainingMs === storedMs
+  if (timeoutMs > 0 && !isAsStored) progress.wait = { name, untilMs: Date.now() + remainingMs }
+  await transaction.checkpoint()
+  return deadlineAfter(remainingMs)
 }
 
 function toReference({ type, namespace, name, mayKeepRunning }: Reference & { mayKeepRunning?: boolean }): Reference {

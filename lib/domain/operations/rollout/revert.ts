@@ -24,16 +24,7 @@ import { isRedefined, withSnapshots } from './definitions.ts'
 import { type Inventory, type Listed, readInventory, refersTo } from './references.ts'
 import { describeRemedy } from './remedy.ts'
 import { type Autoscaling, planRestore, reasonToKeep } from './revert-plan.ts'
-import type { Transaction } from './transaction.ts'
-
-export interface Reverted {
-  readonly change: Change
-  /** `kept` is deliberate; `failed` is not. */
-  readonly outcome: 'restored' | 'deleted' | 'unchanged' | 'kept' | 'failed'
-  readonly notes: readonly string[]
-  /** A failure that must not be retried. */
-  readonly isFinal?: boolean
-}
+import type { Reverted, Transaction } from './transaction.ts'
 
 export interface Reverter {
   /** Reverts the matching changes that are still open, newest first, and returns the outcomes. Never rejects. */

@@ -4,7 +4,7 @@ import { knownType, STATEFUL_SETS } from '../../../client/resources.ts'
 import { sleep, systemClock } from '../../../time/clock.ts'
 import { describeFailure } from '../client/failure.ts'
 import { deadlineAfter } from '../client/follow.ts'
-import { formatReference, formatSubject, type Reference } from '../client/reference.ts'
+import { formatReference, formatSubject } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { ApiSession } from '../client/session.ts'
 import { type Instance, readInstances } from '../workloads/instances.ts'
@@ -15,8 +15,8 @@ import { isRedefined } from './definitions.ts'
 import { recreateDeleted, waitUntilGone } from './deletions.ts'
 import { changesValues, isConfiguration } from './readers.ts'
 import { createRepair } from './repair.ts'
-import { createReverter, isAutoscaler, type Reverted } from './revert.ts'
-import type { Baseline, Transaction } from './transaction.ts'
+import { createReverter, isAutoscaler } from './revert.ts'
+import type { Baseline, Reverted, Transaction } from './transaction.ts'
 
 /** Time for the agents to receive a changed ConfigMap or Secret, and to report what they started just before. */
 export const CONFIGURATION_DELAY_MS = 1_000
@@ -40,16 +40,20 @@ export interface RollbackResult {
   readonly isComplete: boolean
 }
 
-/** Safe to repeat, unless the transaction has deleted objects. Never rejects. */
+/** Safe to repeat. Rejects only if another process is to continue. */
 export async function rollBack(transaction: Transaction): Promise<RollbackResult> {
-  const { writeSession: session, interrupted, changes, deletions, baseline, unhealthyObjects, timeoutMs } = transaction
+  const { writeSession: session, interrupted, changes, deletions, baseline, progress, timeoutMs } = transaction
   const { out } = session
   const count = changes.length + deletions.length
   const limitMs = timeoutMs === 0 ? 0 : Math.max(timeoutMs, MIN_TIMEOUT_MS)
   const effectOfSignal = transaction.isDurable ? 'stop following that' : 'abandon that'
   const hint = interrupted.aborted ? `; press Ctrl-C again to ${effectOfSignal}` : ''
   out.note(`reverting ${count === 1 ? '1 change' : `${count} changes`}${hint}`)
-  const { results, stale } = await revertAll(transaction, baseline, unhealthyObjects, deadlineAfter(limitMs))
+  const untilMs = deadlineAfter(limitMs)
+  const { reverted, stale } = progress.reverted
+    ? { reverted: progress.reverted, stale: [] }
+    : await revertWrites(transaction, untilMs)
+  const results = [...reverted, ...(await recreateDeleted(transaction, reverted, untilMs))]
   const failed = results.filter(({ outcome }) => outcome === 'failed').length
   // After an interruption, the next one ends the process. A Rollout always confirms the recovery.
   const waiting = interrupted.aborted || transaction.isDurable ? session : { ...session, signal: interrupted }
@@ -70,13 +74,12 @@ export async function rollBack(transaction: Transaction): Promise<RollbackResult
   return { message, isComplete: failed === 0 && problems.length === 0 }
 }
 
-async function revertAll(
+async function revertWrites(
   transaction: Transaction,
-  { readers, runIds }: Baseline,
-  unhealthyObjects: readonly Reference[],
   untilMs: number,
-): Promise<{ readonly results: readonly Reverted[]; readonly stale: readonly Instance[] }> {
-  const { writeSession: session, changes } = transaction
+): Promise<{ readonly reverted: readonly Reverted[]; readonly stale: readonly Instance[] }> {
+  const { writeSession: session, changes, unhealthyObjects } = transaction
+  const { readers, runIds } = transaction.baseline
   const { revert, finish } = createReverter(transaction, unhealthyObjects, untilMs)
   const isUpdate = ({ before }: Change): boolean => before !== undefined
   const isRedefinedObject = ({ type }: Change): boolean => isRedefined(type, changes)
@@ -105,8 +108,7 @@ async function revertAll(
   await revert(isUpdate)
   await revert(({ type }) => !DELETION_ORDER.flat().includes(type.kind))
   for (const kinds of DELETION_ORDER) await revert(({ type }) => kinds.includes(type.kind))
-  const reverted = await finish()
-  return { results: [...reverted, ...(await recreateDeleted(transaction, reverted, untilMs))], stale }
+  return { reverted: await finish(), stale }
 }
 
 /** Returns what has not recovered. */

@@ -51,8 +51,21 @@ export interface Progress {
   writing?: readonly string[]
   /** The deadline of the current wait, in Unix milliseconds. */
   wait?: { readonly name: string; readonly untilMs: number }
+  /** It holds the lock of a Compose project. */
+  isLocked?: boolean
   /** Why it is being reverted. */
   failure?: string
+  /** The outcomes of the revert, once only the deleted objects remain to be recreated. */
+  reverted?: readonly Reverted[]
+}
+
+export interface Reverted {
+  readonly change: Change
+  /** `kept` is deliberate; `failed` is not. */
+  readonly outcome: 'restored' | 'deleted' | 'unchanged' | 'kept' | 'failed'
+  readonly notes: readonly string[]
+  /** A failure that must not be retried. */
+  readonly isFinal?: boolean
 }
 
 export interface Transaction<Session extends ApiSession = ApiSession> {
@@ -225,7 +238,7 @@ export async function applyAll(transaction: Transaction, manifests: readonly Man
   }
   const pending = manifests.filter((each) => !applied.has(each))
   const changing = pending.flatMap((each) => planned.get(each) ?? []).filter((plan) => !isUnchanged(plan))
-  if (changing.length > 0) await recordIntent(transaction, changing)
+  await recordIntent(transaction, changing, 'writing')
   for (const batch of splitIntoBatches(pending))
     await mapConcurrentlyInOrder(batch, CONCURRENCY, write, async (outcome) => {
       if (outcome?.isFailed) failures.push(...outcome.notes)
@@ -233,12 +246,19 @@ export async function applyAll(transaction: Transaction, manifests: readonly Man
     })
   if (hasFailed) throw new CommandFailure(failures)
   session.signal.throwIfAborted()
-  if (changing.length > 0) await recordIntent(transaction, [])
+  await recordIntent(transaction, changing, 'written')
 }
 
-/** After a crash, this tells which objects may have been written. */
-async function recordIntent(transaction: Transaction, plans: readonly Change[]): Promise<void> {
-  transaction.progress.writing = plans.map(keyOf)
+/** After a crash, this tells which objects may have been written. Several services of a project write at once. */
+async function recordIntent(
+  transaction: Transaction,
+  plans: readonly Change[],
+  state: 'writing' | 'written',
+): Promise<void> {
+  if (plans.length === 0) return
+  const keys = plans.map(keyOf)
+  const others = transaction.progress.writing?.filter((key) => !keys.includes(key)) ?? []
+  transaction.progress.writing = state === 'writing' ? [...others, ...keys] : others
   await transaction.checkpoint()
 }
 

@@ -3,8 +3,8 @@ import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { describeGoal, describeProgress } from '../../../../bin/compose/commands/await-service.ts'
 import { describeStatus, toProgramExitCode } from '../../../../bin/compose/commands/container-status.ts'
-import { describeStartup } from '../../../../bin/compose/deploy/conditions.ts'
-import { listContainers } from '../../../../bin/compose/service-state.ts'
+import { describeStartup } from '../../../../lib/domain/operations/compose/conditions.ts'
+import { listContainers } from '../../../../lib/domain/operations/compose/service-state.ts'
 import { judgeStartup } from '../../../../lib/domain/workloads/startup.ts'
 
 function judge({ runs, goal, isBlocked }: ReturnType<typeof describeGoal>): string {

@@ -3,11 +3,11 @@ import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { describeTransfers } from '../../../../bin/compose/deploy/checks.ts'
 import { describeUnstoppable } from '../../../../bin/compose/lost-machines.ts'
-import { listContainers } from '../../../../bin/compose/service-state.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { TRANSFERS } from '../../../../lib/client/resources.ts'
 import { SERVICE_LABEL } from '../../../../lib/domain/compose/names.ts'
+import { listContainers } from '../../../../lib/domain/operations/compose/service-state.ts'
 
 const volumes = [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }]
 const FAILED_JOB = {

@@ -1,25 +1,30 @@
 /** Waits until a service meets a condition, shows its progress, and gives up when Compose would. */
 
-import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { formatCause } from '../../../lib/domain/operations/client/diagnosis.ts'
-import { noteChanges } from '../../../lib/domain/operations/client/follow.ts'
-import { isTransientError } from '../../../lib/domain/operations/client/watch.ts'
-import type { Change } from '../../../lib/domain/operations/rollout/change.ts'
-import { type Checked, checkHealth, isOwnCause } from '../../../lib/domain/operations/workloads/wait.ts'
-import type { StartupFailure } from '../../../lib/domain/workloads/startup.ts'
-import { printable } from '../../../lib/util/printable.ts'
-import type { DependencyCondition } from '../schema.ts'
-import { CONDITION_VERBS, describeFailedExit, describeStartup, listCurrentPods } from './conditions.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import type { Limits } from '../../../../crds/rollout/compose-plan.ts'
+import { printable } from '../../../util/printable.ts'
+import type { StartupFailure } from '../../workloads/startup.ts'
+import { formatCause } from '../client/diagnosis.ts'
+import { noteChanges } from '../client/follow.ts'
+import type { ApiSession } from '../client/session.ts'
+import { isTransientError } from '../client/watch.ts'
+import type { Change } from '../rollout/change.ts'
+import { type Checked, checkHealth, isOwnCause } from '../workloads/wait.ts'
+import {
+  CONDITION_VERBS,
+  type DependencyCondition,
+  describeFailedExit,
+  describeStartup,
+  listCurrentPods,
+} from './conditions.ts'
 import type { NamespaceWatch, Observed } from './namespace-watch.ts'
-import type { Operation } from './operation.ts'
 import { trackServiceStartup } from './service-startup.ts'
-import type { WaitLimits } from './wait-limits.ts'
 
 export interface ServiceWait {
   readonly name: string
   readonly workload: Change
   readonly condition: DependencyCondition
-  readonly limits: WaitLimits
+  readonly limits: Limits
   /** How long the condition must hold without a restart. */
   readonly holdMs: number
   /** The time for which an unchanged service has been up counts toward `holdMs`. */
@@ -39,13 +44,13 @@ const PROGRESS_INTERVAL_MS = 2_000
 
 /** Resolves to undefined on success, and otherwise to a phrase that follows the service's name. Rejects on abort. */
 export async function waitForService(
-  operation: Operation,
+  session: ApiSession,
   watch: NamespaceWatch,
   wait: ServiceWait,
 ): Promise<string | undefined> {
   const { name, workload, condition, limits, holdMs, isChanged = false, untilMs } = wait
-  const judge = trackServiceStartup(operation.transaction.session, workload, isChanged)
-  const note = noteChanges({ out: operation.report })
+  const judge = trackServiceStartup(session, workload, isChanged)
+  const note = noteChanges(session)
   let nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
   for (;;) {
     const observed = watch.observe()
@@ -66,7 +71,7 @@ export async function waitForService(
       await watch.waitForChange(Math.min(nextProgressMs, untilMs) - nowMs)
       continue
     }
-    const checked = await checkWorkload(operation, workload)
+    const checked = await checkWorkload(session, workload)
     if (checked && isDeleted(checked)) return 'was deleted'
     if (checked) note(`  waiting for ${name} to ${CONDITION_VERBS[condition]}: ${describeProgress(checked, pods)}`)
     nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
@@ -89,9 +94,9 @@ function describeLastExit(service: string, pods: readonly Pod[]): string {
 }
 
 /** Undefined during an outage of the server. */
-async function checkWorkload({ transaction }: Operation, workload: Change): Promise<Checked | undefined> {
+async function checkWorkload(session: ApiSession, workload: Change): Promise<Checked | undefined> {
   try {
-    const [checked] = await checkHealth(transaction.session, [workload])
+    const [checked] = await checkHealth(session, [workload])
     return checked
   } catch (error) {
     if (isTransientError(error)) return undefined

@@ -1,13 +1,13 @@
 /** The state of a service's containers, and the changes that stop, start and scale its workload of any kind. Pure. */
 
-import { COMPOSE_STOPPED_REPLICAS } from '../../crds/keys/compose.ts'
-import type { ApiObject } from '../../crds/kind/kind.ts'
-import { controllerOf } from '../../crds/kind/owners.ts'
-import type { Job, Pod } from '../../crds/kubernetes/index.ts'
-import { SERVICE_LABEL } from '../../lib/domain/compose/names.ts'
-import { specOf } from '../../lib/domain/history/content.ts'
-import { resultOf } from '../../lib/domain/operations/rollout/targets.ts'
-import { findDisruptionTarget } from '../../lib/domain/workloads/disruption-target.ts'
+import { COMPOSE_STOPPED_REPLICAS } from '../../../../crds/keys/compose.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { controllerOf } from '../../../../crds/kind/owners.ts'
+import type { Job, Pod } from '../../../../crds/kubernetes/index.ts'
+import { printable } from '../../../util/printable.ts'
+import { SERVICE_LABEL } from '../../compose/names.ts'
+import { specOf } from '../../history/content.ts'
+import { findDisruptionTarget } from '../../workloads/disruption-target.ts'
 import {
   hasExitedByItself,
   isFailure,
@@ -15,9 +15,9 @@ import {
   type ReplicaExit,
   startExitedPatch,
   toReplicaExit,
-} from '../../lib/domain/workloads/exits.ts'
-import { isActive, isOnLostMachine, isTerminal } from '../../lib/domain/workloads/pod-state.ts'
-import { printable } from '../../lib/util/printable.ts'
+} from '../../workloads/exits.ts'
+import { isActive, isOnLostMachine, isTerminal } from '../../workloads/pod-state.ts'
+import { resultOf } from '../rollout/targets.ts'
 
 export interface ServiceContainer {
   /** A task that a rollback or revert has restored without running it. */

@@ -1,9 +1,10 @@
 /** Reads what the fleet has in a project's namespace. */
 
-import { ONE_OFF_LABEL, PROJECT_LABEL } from '../../../crds/keys/compose.ts'
-import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { recordAt } from '../../../crds/kind/record.ts'
-import type { Deployment, Job, Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
+import { createHash } from 'node:crypto'
+import { ONE_OFF_LABEL, PROJECT_LABEL } from '../../../../crds/keys/compose.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { recordAt } from '../../../../crds/kind/record.ts'
+import type { Deployment, Job, Pod, StatefulSet } from '../../../../crds/kubernetes/index.ts'
 import {
   CLAIMS,
   CONFIG_MAPS,
@@ -20,12 +21,13 @@ import {
   SERVICES,
   STATEFUL_SETS,
   TRANSFERS,
-} from '../../../lib/client/resources.ts'
-import { type Labels, namespaceName, projectLabels, SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
-import { hasSameContent } from '../../../lib/domain/history/content.ts'
-import { listObjects, readObjectIfExists } from '../../../lib/domain/operations/client/objects.ts'
-import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
-import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
+} from '../../../client/resources.ts'
+import { canonicalJson } from '../../../encoding/json.ts'
+import { type Labels, namespaceName, projectLabels, SERVICE_LABEL } from '../../compose/names.ts'
+import { editableContent } from '../../history/content.ts'
+import { listObjects, readObjectIfExists } from '../client/objects.ts'
+import type { Listed } from '../rollout/references.ts'
+import type { Client } from '../workloads/members.ts'
 
 export interface ProjectState {
   readonly namespace: string
@@ -74,14 +76,15 @@ export async function readProjectState({ api, signal }: Client, projectName: str
   return { ...state, mountRecord, own: all.filter(isOwn), others: all.filter((each) => !isOwn(each)) }
 }
 
-/** Whether no object of the project was created, edited or deleted between two reads. */
-export function hasSameObjects(earlier: ProjectState, later: ProjectState): boolean {
-  const byUid = new Map(earlier.own.map(({ object }) => [object.metadata.uid, object]))
-  const isUnchanged = ({ object }: Listed): boolean => {
-    const before = byUid.get(object.metadata.uid)
-    return before !== undefined && hasSameContent(before, object)
-  }
-  return earlier.own.length === later.own.length && later.own.every(isUnchanged)
+/** Changes when an object of the project is created, edited or deleted. */
+export function digestState({ own }: ProjectState): string {
+  const texts = own.map(({ object }) => canonicalJson([object.metadata.uid, editableContent(object)]))
+  return createHash('sha256').update(texts.toSorted().join()).digest('hex')
+}
+
+/** Others also write to a Namespace or claim, and a Secret is named after its content. */
+export function isAdditiveKind(kind: string): boolean {
+  return kind === NAMESPACES.kind || kind === CLAIMS.kind || kind === SECRETS.kind
 }
 
 /** Whether the object is of a kind that runs a Compose service. */

@@ -1,21 +1,26 @@
 /** Validates a project on the server, including the objects that cannot be written yet. */
 
-import { STAND_IN_NAMESPACE } from '../../../crds/kubernetes/compose-labels.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import { isForeignRouteConflict, isPermissionDenied } from '../../../lib/client/message-compat.ts'
-import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
-import { dryRun, type Transaction } from '../../../lib/domain/operations/rollout/transaction.ts'
-import type { ProjectPlan } from './plan.ts'
+import { STAND_IN_NAMESPACE } from '../../../../crds/kubernetes/compose-labels.ts'
+import { isApiError } from '../../../client/api-error.ts'
+import { isForeignRouteConflict, isPermissionDenied } from '../../../client/message-compat.ts'
+import type { Manifest } from '../../manifests/manifest-text.ts'
+import type { Reference } from '../client/reference.ts'
+import { dryRun, type Transaction } from '../rollout/transaction.ts'
+
+export interface DryRun {
+  readonly manifests: readonly Manifest[]
+  readonly isNamespaceMissing: boolean
+  readonly services: readonly { readonly workload: Manifest; readonly replaced: readonly Reference[] }[]
+}
 
 /**
- * Fills `transaction.planned`, and returns the server's objections. A manifest stays unplanned without an objection if
- * the caller may not use the stand-in namespace, or that namespace may not use its host.
+ * Adds to `transaction.planned`, and returns the server's objections. A manifest stays unplanned without an objection
+ * if the caller may not use the stand-in namespace, or that namespace may not use its host.
  */
-export async function dryRunProject(transaction: Transaction, plan: ProjectPlan): Promise<string[]> {
+export async function dryRunProject(transaction: Transaction, plan: DryRun): Promise<string[]> {
   const originals = new Map(plan.manifests.map((manifest) => [toStandIn(manifest, plan), manifest]))
   const trial: Transaction = { ...transaction, planned: new Map() }
   const rejected = await dryRun(trial, [...originals.keys()])
-  transaction.planned.clear()
   const objections: string[] = []
   for (const [standIn, manifest] of originals) {
     const change = trial.planned.get(standIn)
@@ -40,13 +45,13 @@ export async function dryRunProject(transaction: Transaction, plan: ProjectPlan)
   return objections
 }
 
-function toStandIn(manifest: Manifest, { state, services }: ProjectPlan): Manifest {
+function toStandIn(manifest: Manifest, { isNamespaceMissing, services }: DryRun): Manifest {
   const { object } = manifest
   const withMetadata = (fields: object): Manifest => ({
     ...manifest,
     object: { ...object, metadata: { ...object.metadata, ...fields } },
   })
-  if (state.isNamespaceMissing && object.kind !== 'Namespace') return withMetadata({ namespace: STAND_IN_NAMESPACE })
+  if (isNamespaceMissing && object.kind !== 'Namespace') return withMetadata({ namespace: STAND_IN_NAMESPACE })
   // The server would check it as an update of the object that it replaces.
   const isRecreated = services.some(
     ({ workload, replaced }) => workload === manifest && replaced.some(({ type }) => type.kind === object.kind),

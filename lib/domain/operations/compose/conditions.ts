@@ -1,18 +1,21 @@
 /** Turns a service and a condition of `depends_on` into the runs and the goal that `judgeStartup` takes. Pure. */
-import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { controllerOf } from '../../../crds/kind/owners.ts'
-import { recordAt } from '../../../crds/kind/record.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { SERVICE_NAME_LABEL } from '../../../crds/kubernetes/well-known-keys.ts'
-import { resultOf } from '../../../lib/domain/operations/rollout/targets.ts'
-import { isFailure, listExits, type ReplicaExit } from '../../../lib/domain/workloads/exits.ts'
-import { isCountedAsActive } from '../../../lib/domain/workloads/replacement.ts'
-import { toPodRun } from '../../../lib/domain/workloads/runs.ts'
-import type { Run, RunState, StartupGoal } from '../../../lib/domain/workloads/startup.ts'
-import type { DependencyCondition } from '../schema.ts'
-import { countReplicas, findStartError, isStopped, listContainers } from '../service-state.ts'
+
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { controllerOf } from '../../../../crds/kind/owners.ts'
+import { recordAt } from '../../../../crds/kind/record.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import { SERVICE_NAME_LABEL } from '../../../../crds/kubernetes/well-known-keys.ts'
+import type { Dependency } from '../../../../crds/rollout/compose-plan.ts'
+import { isFailure, listExits, type ReplicaExit } from '../../workloads/exits.ts'
+import { isCountedAsActive } from '../../workloads/replacement.ts'
+import { toPodRun } from '../../workloads/runs.ts'
+import type { Run, RunState, StartupGoal } from '../../workloads/startup.ts'
+import { resultOf } from '../rollout/targets.ts'
 import type { Observed } from './namespace-watch.ts'
+import { countReplicas, findStartError, isStopped, listContainers } from './service-state.ts'
 import { podAnnotations, podSpec } from './state.ts'
+
+export type DependencyCondition = Dependency['condition']
 
 export const CONDITION_VERBS: Readonly<Record<DependencyCondition, string>> = {
   service_started: 'start',

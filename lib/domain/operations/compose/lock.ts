@@ -1,28 +1,22 @@
-/** Lets one command at a time change a project. The lock is a Lease in its namespace, which exists while it is held. */
+/**
+ * Lets one deployment or command at a time change a project. The lock is a Lease in its namespace, because that is all
+ * that a command of release 0.5.0 knows. It exists while it is held.
+ */
 
 import { hostname } from 'node:os'
-import type { Lease } from '../../crds/index.ts'
-import type { ApiObject } from '../../crds/kind/kind.ts'
-import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
-import { isPermissionDenied } from '../../lib/client/message-compat.ts'
-import { LEASES, NAMESPACES } from '../../lib/client/resources.ts'
-import { namespaceName } from '../../lib/domain/compose/names.ts'
-import { follow } from '../../lib/domain/operations/client/follow.ts'
-import {
-  createObject,
-  type Draft,
-  deleteObject,
-  patchObject,
-  readObjectIfExists,
-} from '../../lib/domain/operations/client/objects.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
-import { printable } from '../../lib/util/printable.ts'
-import type { Api } from '../cli/client/api.ts'
-import type { Session } from '../cli/client/session.ts'
+import type { Lease } from '../../../../crds/index.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { ignoreApiError, isApiError } from '../../../client/api-error.ts'
+import { isPermissionDenied } from '../../../client/message-compat.ts'
+import { LEASES, NAMESPACES } from '../../../client/resources.ts'
+import { sleep, systemClock } from '../../../time/clock.ts'
+import { printable } from '../../../util/printable.ts'
+import { LOCK_NAME, namespaceName, ownedByNamespace } from '../../compose/names.ts'
+import { follow } from '../client/follow.ts'
+import { createObject, type Draft, deleteObject, patchObject, readObjectIfExists } from '../client/objects.ts'
+import type { ApiSession, UserApi } from '../client/session.ts'
 import { ProjectError } from './error.ts'
-import { createReporter, type Reporter } from './report.ts'
 
-export const LOCK_NAME = 'flotilla-compose'
 const LEASE_SECONDS = 15
 const RENEW_INTERVAL_MS = 3_000
 /** How long after a renewal a write may start. The rest of the lease is the time for it to arrive. */
@@ -30,13 +24,20 @@ const WRITE_WINDOW_MS = 7_000
 const REQUEST_TIMEOUT_MS = 10_000
 const NAMESPACE_DELETION_MS = 60_000
 
+export interface LockHolder {
+  /** Unique, because a holder adopts a Lease that has its identity. */
+  readonly identity: string
+  /** How long the lock outlasts its last renewal. */
+  readonly leaseSeconds: number
+}
+
 /** Runs `work` under the lock. The session that it gets refuses to write once the lock is lost. */
-export async function withProjectLock<T>(
+export async function withProjectLock<Session extends ApiSession, T>(
   session: Session,
   projectName: string,
   work: (session: Session) => Promise<T>,
 ): Promise<T> {
-  const lock = new ProjectLock(session, projectName, createReporter(session))
+  const lock = new ProjectLock(session, projectName)
   try {
     while ((await lock.tryAcquire(session.signal)) === 'busy') await lock.waitUntilFree(session.signal)
     return await work(lock.session)
@@ -45,24 +46,25 @@ export async function withProjectLock<T>(
   }
 }
 
-export class ProjectLock {
+export class ProjectLock<Session extends ApiSession = ApiSession> {
   /** Refuses to write once the lock is lost. */
   readonly session: Session
-  readonly #api: Api
+  readonly #api: UserApi
   readonly #namespace: string
-  readonly #report: Reporter
+  /** Undefined for a command, which cannot continue in another process. */
+  readonly #holder: LockHolder | undefined
   readonly #lost = new AbortController()
-  readonly #released = new AbortController()
+  #renewal = new AbortController()
   /** The Lease's UID while the lock is held. */
   #uid: string | undefined
   #sinceRenewalMs = startStopwatch()
 
-  constructor(session: Session, projectName: string, report: Reporter) {
+  constructor(session: Session, projectName: string, holder?: LockHolder) {
     const { api } = session
     this.#api = api
     this.#namespace = namespaceName(projectName)
-    this.#report = report
-    const request: Api['request'] = async (method, path, call) => {
+    this.#holder = holder
+    const request: UserApi['request'] = async (method, path, call) => {
       if (method !== 'GET') await this.#confirmHeld()
       // biome-ignore lint/plugin: wraps the transport, to refuse writes once the lock is lost
       return await api.request(method, path, call)
@@ -98,7 +100,7 @@ export class ProjectLock {
     const describeHolder = ({ spec }: Lease): string =>
       `${printable(String(spec?.holderIdentity))}, which is changing the project ${namespace}`
     await follow(
-      { signal, out: this.#report },
+      { signal, out: this.session.out },
       {
         subject: 'the lock',
         initial,
@@ -119,7 +121,7 @@ export class ProjectLock {
   /** Waits for the end of a deletion of the project, whose Lease disappears shortly before the namespace. */
   async #waitForNamespace(signal: AbortSignal, untilMs: number): Promise<void> {
     await follow(
-      { signal, out: this.#report },
+      { signal, out: this.session.out },
       {
         subject: `namespace/${this.#namespace}`,
         read: () => readObjectIfExists(this.#api, NAMESPACES, this.#namespace, { signal }),
@@ -137,34 +139,61 @@ export class ProjectLock {
     if (owner === undefined || owner.metadata.deletionTimestamp) return 'unavailable'
     this.#sinceRenewalMs = startStopwatch()
     try {
-      const draft = newLease(owner, this.session.io.env.USER)
-      const lease = await createObject(this.#api, LEASES, draft, { namespace: this.#namespace, signal })
-      this.#uid = lease.metadata.uid
+      const draft = newLease(owner, this.#holder ?? { identity: describeCommand(), leaseSeconds: LEASE_SECONDS })
+      this.#hold(await createObject(this.#api, LEASES, draft, { namespace: this.#namespace, signal }))
+      return 'acquired'
     } catch (error) {
-      if (isApiError(error, 409)) return 'busy'
+      if (isApiError(error, 409)) return (await this.#adopt(signal)) ? 'acquired' : 'busy'
       if (!isApiError(error, 403) || !isPermissionDenied(error)) throw error
-      this.#report.warn('the project is not locked against concurrent changes, because you may not create leases')
+      const problem = 'the project is not locked against concurrent changes, because you may not create leases'
+      this.session.out.note(`Warning: ${problem}`)
       return 'unavailable'
     }
-    void this.#keepRenewing()
-    return 'acquired'
+  }
+
+  /** Continues to hold the lock that a previous process has acquired. If it has expired meanwhile, it is lost. */
+  async resume(signal: AbortSignal): Promise<void> {
+    if (!(await this.#adopt(signal))) this.#lose()
+  }
+
+  /** Leaves the Lease in place, for another process to resume or delete. */
+  stopRenewing(): void {
+    this.#renewal.abort()
   }
 
   /** Never rejects, because a Lease that stays behind expires. */
   async release(): Promise<void> {
-    this.#released.abort()
-    if (this.#uid === undefined || this.lost.aborted) return
+    const uid = this.#uid
+    this.#uid = undefined
+    this.stopRenewing()
+    if (uid === undefined || this.lost.aborted) return
     await deleteObject(this.#api, LEASES, LOCK_NAME, {
       namespace: this.#namespace,
-      preconditions: { uid: this.#uid },
+      preconditions: { uid },
       signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
     }).catch(() => undefined)
   }
 
+  async #adopt(signal: AbortSignal): Promise<boolean> {
+    if (this.#holder === undefined) return false
+    const lease = await readObjectIfExists(this.#api, LEASES, LOCK_NAME, { namespace: this.#namespace, signal })
+    if (lease?.spec?.holderIdentity !== this.#holder.identity) return false
+    this.#hold(lease)
+    // A waiter may be about to delete it.
+    await this.#renew()
+    return true
+  }
+
+  #hold({ metadata }: Lease): void {
+    this.#uid = metadata.uid
+    this.#renewal = new AbortController()
+    void this.#keepRenewing(this.#renewal.signal)
+  }
+
   /** A failed renewal does not end the command, which can thus outlast a restart of the server. */
-  async #keepRenewing(): Promise<void> {
+  async #keepRenewing(signal: AbortSignal): Promise<void> {
     // biome-ignore lint/plugin: renews the lease periodically
-    while (!this.lost.aborted && (await sleep(systemClock, RENEW_INTERVAL_MS, this.#released.signal)))
+    while (!this.lost.aborted && (await sleep(systemClock, RENEW_INTERVAL_MS, signal)))
       await this.#renew().catch(() => undefined)
   }
 
@@ -174,29 +203,39 @@ export class ProjectLock {
   }
 
   async #renew(): Promise<void> {
+    const uid = this.#uid
     const sinceRequestMs = startStopwatch()
     try {
       await patchObject(this.#api, LEASES, LOCK_NAME, {
         namespace: this.#namespace,
         // The UID makes the request fail on the Lease of another holder.
-        body: { metadata: { uid: this.#uid }, spec: { renewTime: microTime() } },
+        body: { metadata: { uid }, spec: { renewTime: microTime() } },
         signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
       })
       this.#sinceRenewalMs = sinceRequestMs
     } catch (error) {
       if (!isApiError(error, 404, 409, 422)) throw error
-      const problem = `this command has lost its lock on the project ${this.#namespace}, which another one may be changing`
-      this.#lost.abort(new ProjectError(`${problem}; check "flotilla compose ps", and run it again`))
+      // A renewal can be in flight during the release.
+      if (this.#uid === uid) this.#lose()
     }
+  }
+
+  #lose(): void {
+    const problem = `this command has lost its lock on the project ${this.#namespace}, which another one may be changing`
+    this.#lost.abort(new ProjectError(`${problem}; check "flotilla compose ps", and run it again`))
   }
 }
 
-/** An object with an owner does not keep `delete` or a revert from removing the namespace. */
-function newLease({ metadata: { name, uid } }: ApiObject, user: string | undefined): Draft<Lease> {
-  const holderIdentity = `${user ? `${user}@` : ''}${hostname()} (pid ${process.pid})`
+/** Lets a user who waits for a command find it. */
+export function describeCommand(): string {
+  const { USER: user } = process.env
+  return `${user ? `${user}@` : ''}${hostname()} (pid ${process.pid})`
+}
+
+function newLease(namespace: ApiObject, { identity, leaseSeconds }: LockHolder): Draft<Lease> {
   return {
-    metadata: { name: LOCK_NAME, ownerReferences: [{ apiVersion: 'v1', kind: NAMESPACES.kind, name, uid }] },
-    spec: { holderIdentity, leaseDurationSeconds: LEASE_SECONDS, acquireTime: microTime() },
+    metadata: { name: LOCK_NAME, ownerReferences: ownedByNamespace(namespace.metadata) },
+    spec: { holderIdentity: identity, leaseDurationSeconds: leaseSeconds, acquireTime: microTime() },
   }
 }
 

@@ -1,7 +1,7 @@
 /** Judges the runs of one service over time, for `up`, `start` and the other commands that wait for it. */
-import type { Reference } from '../../../lib/domain/operations/client/reference.ts'
-import type { Client } from '../../../lib/domain/operations/workloads/members.ts'
-import { type ObjectTracker, trackObjectStartup } from '../../../lib/domain/operations/workloads/startup.ts'
+import type { Reference } from '../client/reference.ts'
+import type { Client } from '../workloads/members.ts'
+import { type ObjectTracker, trackObjectStartup } from '../workloads/startup.ts'
 
 /** The time for which an unchanged service has been up counts. One whose containers have all ended needs no period. */
 export function trackServiceStartup(client: Client, workload: Reference, isChanged: boolean): ObjectTracker {

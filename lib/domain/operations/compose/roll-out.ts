@@ -1,30 +1,60 @@
 /** Writes a checked plan: each service as soon as its dependencies allow, and independent ones concurrently. */
 
-import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
-import { controllerOf } from '../../../crds/kind/owners.ts'
-import { PODS } from '../../../lib/client/resources.ts'
-import { SERVICE_LABEL } from '../../../lib/domain/compose/names.ts'
-import { deadlineAfter, follow } from '../../../lib/domain/operations/client/follow.ts'
-import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
-import type { Change } from '../../../lib/domain/operations/rollout/change.ts'
-import { deleteAndWait } from '../../../lib/domain/operations/rollout/deletions.ts'
-import type { Listed } from '../../../lib/domain/operations/rollout/references.ts'
-import { applyAll } from '../../../lib/domain/operations/rollout/transaction.ts'
-import { checkHealth, explainFailure } from '../../../lib/domain/operations/workloads/wait.ts'
-import { mayFailOver } from '../../../lib/domain/workloads/compose-failover.ts'
-import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
-import { STABILITY_PERIOD_MS } from '../../../lib/domain/workloads/startup.ts'
-import { ProjectError } from '../error.ts'
-import type { ServiceDependency } from '../mapping/result.ts'
-import type { DependencyCondition } from '../schema.ts'
+import { PROJECT_LABEL } from '../../../../crds/keys/compose.ts'
+import { controllerOf } from '../../../../crds/kind/owners.ts'
+import type { Dependency, Limits } from '../../../../crds/rollout/compose-plan.ts'
+import { PODS } from '../../../client/resources.ts'
+import { SERVICE_LABEL } from '../../compose/names.ts'
+import type { Manifest } from '../../manifests/manifest-text.ts'
+import { mayFailOver } from '../../workloads/compose-failover.ts'
+import { isTerminal } from '../../workloads/pod-state.ts'
+import { STABILITY_PERIOD_MS } from '../../workloads/startup.ts'
+import { follow } from '../client/follow.ts'
+import { listObjects } from '../client/objects.ts'
+import { type Change, keyOf } from '../rollout/change.ts'
+import { deleteAndWait } from '../rollout/deletions.ts'
+import { beginWait } from '../rollout/journal.ts'
+import type { Listed } from '../rollout/references.ts'
+import { applyAll, type Transaction } from '../rollout/transaction.ts'
+import { checkHealth, explainFailure } from '../workloads/wait.ts'
+import type { DependencyCondition } from './conditions.ts'
+import { ProjectError } from './error.ts'
 import { type NamespaceWatch, watchNamespace } from './namespace-watch.ts'
-import type { Operation } from './operation.ts'
-import type { ProjectPlan, ServicePlan } from './plan.ts'
 import { serviceName } from './state.ts'
 import { type ServiceWait, waitForService } from './wait-for-service.ts'
 
-interface Context extends Operation {
-  readonly plan: ProjectPlan
+export interface ServiceWrites {
+  readonly name: string
+  readonly workload: Manifest
+  /** The objects that must exist before its pods do. */
+  readonly resources: readonly Manifest[]
+  /** Only services that come earlier in the plan. */
+  readonly dependsOn: readonly Dependency[]
+  readonly limits: Limits
+  /** The workloads that must be gone first: one of another kind, or a Job that runs again. */
+  readonly replaced: readonly Listed[]
+}
+
+export interface ProjectWrites {
+  /** The Namespace, the claims and the networks' policies. */
+  readonly shared: readonly Manifest[]
+  /** Dependencies come first. */
+  readonly services: readonly ServiceWrites[]
+  /** The objects to delete. Never claims or Secrets. */
+  readonly obsolete: readonly Listed[]
+}
+
+export interface RolloutPlan extends ProjectWrites {
+  readonly namespace: string
+  /** The value of the project's label. */
+  readonly label: string
+  readonly isNamespaceNew: boolean
+  readonly unchanged: ReadonlySet<Manifest>
+}
+
+interface Context {
+  readonly transaction: Transaction
+  readonly plan: RolloutPlan
   readonly watch: NamespaceWatch
   /** The services whose workload is written. */
   readonly changed: ReadonlySet<string>
@@ -38,20 +68,25 @@ interface Context extends Operation {
  * Skips the manifests in `transaction.applied`. With `--wait` or `--atomic`, also waits until every service is up.
  * Returns the deadline that is left for further checks.
  */
-export async function rollOutProject(operation: Operation, plan: ProjectPlan): Promise<number> {
-  const { transaction, options, report } = operation
-  const { session, applied } = transaction
+export async function rollOutProject(transaction: Transaction, plan: RolloutPlan, untilMs: number): Promise<number> {
+  const { session, options } = transaction
+  const changed = plan.services.filter(({ workload }) => !plan.unchanged.has(workload))
   const context: Context = {
-    ...operation,
+    transaction,
     plan,
-    watch: watchNamespace(session, report, plan.state.namespace),
-    changed: new Set(plan.services.filter(({ workload }) => !applied.has(workload)).map(({ name }) => name)),
+    watch: watchNamespace(session, plan.namespace),
+    changed: new Set(changed.map(({ name }) => name)),
     waits: new Map(),
-    untilMs: deadlineAfter(transaction.timeoutMs),
+    untilMs,
   }
   await writeProject(context)
   if (options.wait || options.atomic) await waitUntilUp(context)
   return context.untilMs
+}
+
+/** The waits for dependencies and for health share one deadline. */
+export function beginProjectWait(transaction: Transaction): Promise<number> {
+  return beginWait(transaction, 'project')
 }
 
 async function writeProject(context: Context): Promise<void> {
@@ -82,7 +117,7 @@ async function writeProject(context: Context): Promise<void> {
 }
 
 /** The services that wait for their dependencies: the changed ones, and those that a changed one depends on. Pure. */
-function findOrderedServices(services: readonly ServicePlan[], changed: ReadonlySet<string>): Set<string> {
+function findOrderedServices(services: readonly ServiceWrites[], changed: ReadonlySet<string>): Set<string> {
   const ordered = new Set(changed)
   for (const { name, dependsOn } of services.toReversed())
     if (ordered.has(name)) for (const { service } of dependsOn) ordered.add(service)
@@ -102,19 +137,22 @@ function remove(context: Context, targets: readonly Listed[]): Promise<void> {
   )
 }
 
-async function writeService(context: Context, service: ServicePlan): Promise<void> {
+async function writeService(context: Context, service: ServiceWrites): Promise<void> {
   const { transaction, plan } = context
   await applyAll(transaction, service.resources)
   await remove(context, service.replaced)
-  const isNew = transaction.planned.get(service.workload)?.before === undefined
-  if (isNew && !plan.state.isNamespaceMissing) await waitForEarlierPods(context, service)
+  const workload = transaction.planned.get(service.workload) as Change
+  // A previous process may have created the workload, whose pods are not earlier ones.
+  const isMissing =
+    workload.before === undefined && !transaction.changes.some((each) => keyOf(each) === keyOf(workload))
+  if (isMissing && !plan.isNamespaceNew) await waitForEarlierPods(context, service)
   await applyAll(transaction, [service.workload])
 }
 
 /** Keeps two pods from writing to the same volumes: a workload that was deleted in the background leaves its pods. */
-async function waitForEarlierPods({ transaction, plan, untilMs }: Context, service: ServicePlan): Promise<void> {
+async function waitForEarlierPods({ transaction, plan, untilMs }: Context, service: ServiceWrites): Promise<void> {
   const { session } = transaction
-  const { namespace, label } = plan.state
+  const { namespace, label } = plan
   const labelSelector = `${PROJECT_LABEL}=${label},${SERVICE_LABEL}=${serviceName(service.workload.object)}`
   const listEarlierPods = async (): Promise<string[]> => {
     const { items } = await listObjects(session.api, PODS, { namespace, labelSelector, signal: session.signal })
@@ -136,12 +174,12 @@ async function waitForEarlierPods({ transaction, plan, untilMs }: Context, servi
   })
 }
 
-async function waitForDependency(context: Context, dependent: ServicePlan, dependency: ServiceDependency) {
-  const { transaction, report, watch, waits } = context
+async function waitForDependency(context: Context, dependent: ServiceWrites, dependency: Dependency) {
+  const { transaction, watch, waits } = context
   const { service, condition, required } = dependency
   const wait = describeWait(context, service, condition)
   const key = `${service} ${condition}`
-  if (!waits.has(key)) waits.set(key, waitForService(context, watch, wait))
+  if (!waits.has(key)) waits.set(key, waitForService(transaction.session, watch, wait))
   const failure = await waits.get(key)
   if (failure === undefined) return
   if (required)
@@ -150,23 +188,24 @@ async function waitForDependency(context: Context, dependent: ServicePlan, depen
       `service ${dependent.name} was not applied, because ${service} ${failure}`,
       wait.workload,
     )
-  report.warn(`service ${dependent.name}: its optional dependency ${service} ${failure}`)
+  transaction.session.out.note(`Warning: service ${dependent.name}: its optional dependency ${service} ${failure}`)
   // The wait may have used up the time of the services that follow.
-  context.untilMs = deadlineAfter(transaction.timeoutMs)
+  delete transaction.progress.wait
+  context.untilMs = await beginProjectWait(transaction)
 }
 
 /** Only a task that another service waits for is known not to be a server. */
 async function waitUntilUp(context: Context): Promise<void> {
-  const { transaction, options, watch, plan, changed } = context
-  const { minReadyMs = STABILITY_PERIOD_MS } = transaction
+  const { transaction, watch, plan, changed } = context
+  const { session, options, minReadyMs = STABILITY_PERIOD_MS } = transaction
   // --atomic spends its own period afterward, when it also watches the rest of the fleet.
   const periodMs = options.atomic ? Math.min(minReadyMs, STABILITY_PERIOD_MS) : minReadyMs
   const dependencies = plan.services.flatMap(({ dependsOn }) => dependsOn)
   const completed: DependencyCondition = 'service_completed_successfully'
-  const waitUntilServiceIsUp = async ({ name }: ServicePlan): Promise<void> => {
+  const waitUntilServiceIsUp = async ({ name }: ServiceWrites): Promise<void> => {
     const mustComplete = dependencies.some(({ service, condition }) => service === name && condition === completed)
     const wait = describeWait(context, name, mustComplete ? completed : 'service_healthy')
-    const failure = await waitForService(context, watch, { ...wait, holdMs: periodMs, isChanged: changed.has(name) })
+    const failure = await waitForService(session, watch, { ...wait, holdMs: periodMs, isChanged: changed.has(name) })
     if (failure !== undefined) throw await diagnose(context, `service ${name} ${failure}`, wait.workload)
   }
   await settle(context, plan.services.map(waitUntilServiceIsUp))
@@ -174,7 +213,7 @@ async function waitUntilUp(context: Context): Promise<void> {
 
 function describeWait(context: Context, name: string, condition: DependencyCondition): ServiceWait {
   const { transaction, plan, untilMs } = context
-  const service = plan.services.find((each) => each.name === name) as ServicePlan
+  const service = plan.services.find((each) => each.name === name) as ServiceWrites
   const workload = transaction.applied.get(service.workload) as Change
   return { name, workload, condition, limits: service.limits, holdMs: 0, untilMs }
 }

@@ -1,10 +1,8 @@
 /** Names services and volumes in the output that `apply` and `delete` have in common with kubectl. */
 
-import { PUBLISHED_SUFFIX } from '../../../lib/domain/compose/names.ts'
-import { formatOutcome, type ObjectOutcome, type Subject } from '../../../lib/domain/operations/client/wording.ts'
-import type { Session } from '../../cli/client/session.ts'
-import { createReporter } from '../report.ts'
-import type { ProjectFlags } from './project-name.ts'
+import { PUBLISHED_SUFFIX } from '../../compose/names.ts'
+import type { ApiSession } from '../client/session.ts'
+import { formatOutcome, type ObjectOutcome, type Subject } from '../client/wording.ts'
 
 const NOUNS: Readonly<Record<string, string>> = {
   Deployment: 'service',
@@ -16,14 +14,17 @@ const NOUNS: Readonly<Record<string, string>> = {
 }
 
 /** As in Compose, progress goes to standard error, which leaves standard output to the containers. */
-export function inServiceTerms(session: Session, { progress }: ProjectFlags): Session {
-  const report = createReporter(session)
+export function inServiceTerms<Session extends ApiSession>(
+  session: Session,
+  { progress }: { readonly progress?: string | undefined },
+): Session {
   const printOutcome = (result: ObjectOutcome): void => {
     const subject = nameSubject(result)
     const isRelevant = result.outcome !== 'unchanged' || NOUNS[result.type.kind] === 'service'
     // An apply changes only the metadata of an existing claim, such as the record of the project's directory.
     const isBookkeeping = result.outcome === 'configured' && NOUNS[result.type.kind] === 'volume'
-    if (subject && isRelevant && !isBookkeeping && progress !== 'quiet') report.note(formatOutcome(subject, result))
+    if (subject && isRelevant && !isBookkeeping && progress !== 'quiet')
+      session.out.note(formatOutcome(subject, result))
   }
   return { ...session, wording: { name: nameSubject, printOutcome } }
 }

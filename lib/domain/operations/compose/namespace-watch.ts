@@ -1,9 +1,9 @@
 /** Follows the pods, Jobs and endpoints of a namespace, so that a dependent service starts without a polling delay. */
 
 import { EventEmitter, once } from 'node:events'
-import type { ApiObject } from '../../../crds/kind/kind.ts'
-import type { EndpointSlice, Pod } from '../../../crds/kubernetes/index.ts'
-import { childController } from '../../../lib/async/abort.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import type { EndpointSlice, Pod } from '../../../../crds/kubernetes/index.ts'
+import { childController } from '../../../async/abort.ts'
 import {
   ENDPOINT_SLICES,
   isOfType,
@@ -11,13 +11,12 @@ import {
   type ObjectOfType,
   PODS,
   type ResourceType,
-} from '../../../lib/client/resources.ts'
-import { listObjects } from '../../../lib/domain/operations/client/objects.ts'
-import { retryTransient } from '../../../lib/domain/operations/client/retry.ts'
-import { followChanges } from '../../../lib/domain/operations/client/watch.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import type { Session } from '../../cli/client/session.ts'
-import type { Reporter } from '../report.ts'
+} from '../../../client/resources.ts'
+import { sleep, systemClock } from '../../../time/clock.ts'
+import { listObjects } from '../client/objects.ts'
+import { retryTransient } from '../client/retry.ts'
+import type { ApiSession } from '../client/session.ts'
+import { followChanges } from '../client/watch.ts'
 
 export interface Observed {
   readonly pods: readonly Pod[]
@@ -33,7 +32,7 @@ export interface NamespaceWatch {
 }
 
 /** Runs until the session's signal aborts. */
-export function watchNamespace({ api, signal }: Session, report: Reporter, namespace: string): NamespaceWatch {
+export function watchNamespace({ api, out, signal }: ApiSession, namespace: string): NamespaceWatch {
   const changes = new EventEmitter().setMaxListeners(0)
   const caches = new Map<ResourceType, Map<string, ApiObject>>()
   let failure: unknown
@@ -47,7 +46,7 @@ export function watchNamespace({ api, signal }: Session, report: Reporter, names
       return list.resourceVersion
     }
     const onConnection = (isUp: boolean): void => {
-      if (!isUp && type === PODS) report.note('the connection to the server was lost (retrying)')
+      if (!isUp && type === PODS) out.note('the connection to the server was lost (retrying)')
     }
     const options = { namespace, accept: 'application/json', relist, onConnection, signal }
     for await (const change of followChanges(api, type, { ...options, resourceVersion: await relist() })) {

@@ -1,5 +1,5 @@
 /** The error that the Compose code throws for every failure. */
-import { CommandFailure, type FailureOptions } from '../../lib/domain/operations/client/command-failure.ts'
+import { CommandFailure, type FailureOptions } from '../client/command-failure.ts'
 
 /** A sentence with a remedy, or a message that already has its prefix, such as a refusal by the server. */
 export type Problem = string | { readonly formatted: string }
