@@ -6,13 +6,14 @@ import { recordAt } from '../../crds/kind/record.ts'
 import { LAST_APPLIED } from '../../crds/kubernetes/well-known-keys.ts'
 import type { RolloutSpec } from '../../crds/rollout/rollout.ts'
 import { MAX_PLAN_BYTES } from '../../crds/rollout/steps.ts'
+import { findComposePlanError } from '../../lib/domain/rollouts/compose-plan.ts'
 import { createKeySecret, createSealer, digestFor, KEY_SECRET } from '../../lib/domain/rollouts/seal.ts'
 import { isFinished, measurePlan, type Plan } from '../../lib/domain/rollouts/state.ts'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'
 import { mayRunRollouts } from '../auth/rollouts.ts'
 import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
-import { entityTooLarge, ignoreStatus } from '../registry/errors.ts'
+import { badRequest, entityTooLarge, ignoreStatus } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 
 interface Context {
@@ -76,7 +77,9 @@ function sealPlan(rollout: Rollout, key: ApiObject): RolloutSpec {
   const { command, steps, ...settings } = rollout.spec
   const bytes = measurePlan(rollout.spec)
   if (bytes > MAX_PLAN_BYTES)
-    throw entityTooLarge(`the steps have ${bytes} bytes, and the limit is ${MAX_PLAN_BYTES}; use several Rollouts`)
+    throw entityTooLarge(`the plan has ${bytes} bytes, and the limit is ${MAX_PLAN_BYTES}; use several Rollouts`)
+  const inconsistency = findComposePlanError(rollout.spec)
+  if (inconsistency) throw badRequest(`spec.command.compose is invalid: ${inconsistency}`)
   const plan: Plan = { steps, command }
   const objects = steps.flatMap(({ apply = [] }) => apply)
   const targets = objects.map((object) => {

@@ -1,4 +1,5 @@
 /** Decides which Rollouts of a namespace start, and which finished ones are deleted. Pure. */
+import { ROLLOUT_FINALIZER } from '../../crds/keys/workloads.ts'
 import type { Rollout } from '../../crds/rollout/rollout.ts'
 import { isCanceled, isFinished } from '../../lib/domain/rollouts/state.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
@@ -31,11 +32,14 @@ export function selectStarts(
   const needsNoTurn = (rollout: Stored): boolean =>
     rollout.status?.phase !== undefined || isCanceled(rollout) || remainingStartMs(rollout, nowMs) <= 0
   const active = unfinished.filter((rollout) => running.has(rollout.metadata.uid) || needsNoTurn(rollout))
+  // The finalizer is removed after the project's lock.
+  const unlocking = rollouts.filter((each) => isFinished(each) && each.metadata.finalizers?.includes(ROLLOUT_FINALIZER))
   const starts = active.filter(({ metadata }) => !running.has(metadata.uid))
   for (const rollout of unfinished.filter((each) => !active.includes(each))) {
     const { project } = rollout.spec
     const isFull = active.length >= MAX_RUNNING.namespace || running.size + starts.length >= MAX_RUNNING.fleet
-    if (isFull || (project !== undefined && active.some(({ spec }) => spec.project === project))) continue
+    const isBusy = project !== undefined && [...active, ...unlocking].some(({ spec }) => spec.project === project)
+    if (isFull || isBusy) continue
     active.push(rollout)
     starts.push(rollout)
   }

@@ -7,7 +7,7 @@ export const RawObject = z.looseObject({}).meta({ nullable: true, 'x-kubernetes-
 
 const Index = z.number().int().min(0)
 const Indexes = z.array(Index).max(MAX_OBJECTS)
-const Uids = z.array(z.string())
+const Uids = z.array(z.string()).max(MAX_OBJECTS)
 const Entries = z.record(z.string(), z.string())
 
 const Dependency = z.strictObject({
@@ -48,7 +48,7 @@ export const ComposePlan = z.strictObject({
   stateDigest: z
     .string()
     .optional()
-    .describe('Hash of the objects that the plan expects to find. Absent if it changes nothing.'),
+    .describe('Hash of the objects that the plan expects to find. A plan without changes has none, and is not stored.'),
   createdNamespace: z.string().optional().describe('UID of the Namespace, if the command has just created it.'),
   unchanged: Indexes.describe('The objects that need no write, and thus have only a name.'),
   shared: Indexes.describe('The objects that belong to no single service.'),

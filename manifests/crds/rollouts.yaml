@@ -158,7 +158,7 @@ spec:
                           maxLength: 300
                           description: The user, host and process of the command, for those who wait for it.
                         stateDigest:
-                          description: Hash of the objects that the plan expects to find. Absent if it changes nothing.
+                          description: Hash of the objects that the plan expects to find. A plan without changes has none, and is not stored.
                           type: string
                         createdNamespace:
                           description: UID of the Namespace, if the command has just created it.
@@ -236,6 +236,7 @@ spec:
                                     type: number
                                 description: When a wait for it gives up before the timeout.
                               replaced:
+                                maxItems: 500
                                 type: array
                                 items:
                                   type: string
@@ -249,6 +250,7 @@ spec:
                               - replaced
                           description: Dependencies come first.
                         obsolete:
+                          maxItems: 500
                           type: array
                           items:
                             type: string
@@ -321,6 +323,7 @@ spec:
                           nullable: true
                           x-kubernetes-preserve-unknown-fields: true
                         supersededSecrets:
+                          maxItems: 500
                           type: array
                           items:
                             type: string

@@ -1,7 +1,8 @@
 /** `GET rollouts/NAME/log`: what a Rollout has printed. */
 
 import type { Identity } from '../../../crds/access/identity.ts'
-import { Rollout } from '../../../crds/index.ts'
+import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
+import { Lease, Rollout } from '../../../crds/index.ts'
 import { ROLLOUT_FINALIZER } from '../../../crds/keys/workloads.ts'
 import { createSealer } from '../../../lib/domain/rollouts/seal.ts'
 import { type LogEntry, type LogPage, OUTDATED } from '../../../lib/domain/rollouts/state.ts'
@@ -22,10 +23,9 @@ export async function getRolloutLog(call: Call): Promise<void> {
     return sendBytes(reply, 200, formatRolloutLog(registry, rollout, query), {
       'content-type': 'text/plain; charset=utf-8',
     })
-  const page: LogPage = {
-    entries: readEntries(registry, rollout).slice(Number(query.get('from'))),
-    ...toState(rollout),
-  }
+  const entries = readEntries(registry, rollout).slice(Number(query.get('from')))
+  const lacksControllers = !registry.find({ kind: Lease, namespace: 'default', name: CONTROLLERS_LEASE })
+  const page: LogPage = { entries, lacksControllers, ...toState(rollout) }
   sendBytes(reply, 200, JSON.stringify(page))
 }
 

@@ -31,6 +31,7 @@ import {
 import { createSessionDetector, isolationChanges } from './isolation.ts'
 import { machineChanges } from './machines.ts'
 import { RecentEntries } from './recent-entries.ts'
+import { failedRollouts } from './rollouts.ts'
 
 interface SourceDeps extends Pick<BurstDeps, 'usage'> {
   readonly registry: Registry
@@ -43,6 +44,7 @@ const DETECTORS: readonly Detector[] = [
   podCrashes,
   unitCrashes,
   failedJobs,
+  failedRollouts,
   machineChanges,
   isolationChanges,
   newPrimaries,

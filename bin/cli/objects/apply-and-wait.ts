@@ -24,7 +24,7 @@ export async function deployManifests(
       const places = [...namespaces].map((namespace) => ({ namespace }))
       const handover = await runAsRollout(session, { manifests, options, places }, interrupted)
       if (typeof handover === 'string') return
-      warnOfLocalRun(session, handover)
+      warnOfLocalRun(session, handover, options)
     }
     const { applyAndWait } = await import('../../../lib/domain/operations/rollout/apply-and-wait.ts')
     await applyAndWait(session, [manifests], options, { interrupted })

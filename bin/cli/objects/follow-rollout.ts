@@ -16,14 +16,14 @@ import {
 import { isFinalPhase, type LogPage } from '../../../lib/domain/rollouts/state.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import type { Session } from '../client/session.ts'
-import { isCtrlC } from '../terminal/io.ts'
+import { Termination } from '../terminal/io.ts'
 
 /** The controllers may be down, busy, or of an earlier release than the server. */
 const ACCEPT_TIMEOUT_MS = 5_000
 
 export class RolloutFailure extends CommandFailure {
   /** The cause, if nothing was changed. */
-  readonly rejection: string | undefined
+  readonly rejection?: string | undefined
 
   constructor({ messages, rejection }: Pick<RolloutFailure, 'messages' | 'rejection'>) {
     super(messages)
@@ -83,7 +83,8 @@ export async function followRollout(
           else if (to === 'result') result.push(text)
         if (isFinalPhase(page.phase)) return page
         isWithdrawing = false
-        const isOverdue = interrupted && (interrupted.aborted || elapsedMs >= scaledTimeout(ACCEPT_TIMEOUT_MS))
+        const isLate = page.lacksControllers || elapsedMs >= scaledTimeout(ACCEPT_TIMEOUT_MS)
+        const isOverdue = interrupted && (interrupted.aborted || isLate)
         if (page.phase === undefined && isOverdue) await withdraw().catch(ignoreApiError(404, 409))
         return undefined
       },
@@ -113,7 +114,7 @@ export async function followRollout(
 function toDetachSignal(interrupted: AbortSignal, onFailure: Rollout['spec']['onFailure']): AbortSignal {
   const detach = new AbortController()
   const onInterruption = (): void => {
-    if (onFailure === 'Keep' && !isCtrlC(interrupted)) detach.abort(interrupted.reason)
+    if (onFailure === 'Keep' && interrupted.reason instanceof Termination) detach.abort(interrupted.reason)
   }
   if (interrupted.aborted) onInterruption()
   else interrupted.addEventListener('abort', onInterruption, { once: true })

@@ -10,7 +10,6 @@ import { ROLLOUTS } from '../../../lib/client/resources.ts'
 import { namespaceName } from '../../../lib/domain/compose/names.ts'
 import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
 import type { ApplyCommandOptions } from '../../../lib/domain/operations/apply/apply.ts'
-import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
 import { describeFailure } from '../../../lib/domain/operations/client/failure.ts'
 import { hasFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import { deadlineAfter } from '../../../lib/domain/operations/client/follow.ts'
@@ -42,17 +41,26 @@ const NAME_BYTES = 4
 /** Long enough for a server to restart. */
 const LOOKUP_TIMEOUT_MS = 60_000
 
-export function warnOfLocalRun({ out }: Session, { reason }: Obstacle): void {
-  out.warn(`nothing reverts this apply if the command is killed, because ${reason}`)
+const OLD_SERVER: Obstacle = { reason: 'the server is too old; run "flotilla upgrade"' }
+const INTERRUPTED = { messages: ['interrupted', 'nothing was changed'], rejection: 'interrupted' }
+
+export function warnOfLocalRun(
+  { out }: Session,
+  obstacle: Obstacle,
+  { atomic }: Pick<ApplyCommandOptions, 'atomic'>,
+): void {
+  // An old server has never finished an apply, so that is no news.
+  if (!atomic && obstacle === OLD_SERVER) return
+  out.warn(`nothing ${atomic ? 'reverts' : 'finishes'} this apply if the command is killed, because ${obstacle.reason}`)
 }
 
-/** Rejects with a `RolloutFailure` if the Rollout fails. */
+/** After any error but a `RolloutFailure`, the server has no Rollout. */
 export async function runAsRollout(
   session: Session,
   request: RolloutRequest,
   interrupted: AbortSignal,
 ): Promise<Handover> {
-  if (!(await hasFeature(session, 'Rollouts'))) return { reason: 'the server is too old; run "flotilla upgrade"' }
+  if (!(await hasFeature(session, 'Rollouts'))) return OLD_SERVER
   const spec = toSpec(session, request)
   const [violation] = findStepErrors(spec.steps)
   if (violation) return { reason: `it cannot be a Rollout: ${violation.message}` }
@@ -65,18 +73,20 @@ export async function runAsRollout(
     const metadata = { ...place, name: `${spec.steps[0]?.name}-${randomBytes(NAME_BYTES).toString('hex')}` }
     const rollout = await createRollout(session, { metadata, spec }).catch((error: unknown) => {
       if (!isApiError(error, 400, 403, 404, 413, 422, 500)) throw error
-      if (error.code !== 404) reason = `its Rollout was refused: ${error.message}`
+      // A missing namespace explains less than the refusal in another one.
+      if (error.code !== 404 || request.places.length === 1) reason = `its Rollout was refused: ${error.message}`
     })
     if (rollout === undefined) continue
-    const outcome = await followRollout(session, rollout, interrupted)
+    const outcome = await followRollout(session, rollout, interrupted).catch((error: unknown) => {
+      if (error instanceof RolloutFailure) throw error
+      throw new RolloutFailure({ messages: error === interrupted.reason ? [] : [describeFailure(error)] })
+    })
     if (outcome !== 'Withdrawn') return outcome
     if (interrupted.aborted) throw new RolloutFailure(INTERRUPTED)
     return { reason: 'no controller has accepted its Rollout; see "flotilla status"' }
   }
   return { reason }
 }
-
-const INTERRUPTED = { messages: ['interrupted', 'nothing was changed'], rejection: 'interrupted' }
 
 /** A failed request may have stored the Rollout, which then runs. It also outlasts Ctrl-C, which must cancel it. */
 async function createRollout({ api }: Session, draft: Draft<Rollout> & Pick<Rollout, 'metadata'>): Promise<Rollout> {
@@ -89,7 +99,7 @@ async function createRollout({ api }: Session, draft: Draft<Rollout> & Pick<Roll
     const read = () => readObjectIfExists(api, ROLLOUTS, name, { namespace })
     const stored = await retryTransient(signal, read, { untilMs: deadlineAfter(LOOKUP_TIMEOUT_MS) }).catch(() => {
       const hint = `the server may still run the apply; check with: flotilla apply --attach ${name} -n ${namespace}`
-      throw new CommandFailure([describeFailure(error), hint])
+      throw new RolloutFailure({ messages: [describeFailure(error), hint] })
     })
     if (stored === undefined) throw error
     return stored

@@ -32,10 +32,8 @@ export async function withInterruption<T>(io: Io, work: (interrupted: AbortSigna
   return await work(signal).finally(release)
 }
 
-/** Whether a person has asked for the interruption, as opposed to a closed terminal or a job runner. */
-export function isCtrlC({ reason }: AbortSignal): boolean {
-  return reason instanceof Error && reason.cause === 'SIGINT'
-}
+/** The reason of an interruption that nobody has asked for, as when a terminal closes or a job runner stops. */
+export class Termination extends Error {}
 
 /** The shell convention for a command terminated by SIGINT. */
 export const INTERRUPTED_EXIT_CODE = 130
@@ -60,7 +58,7 @@ export const processIo: Io = {
     const interrupt = (name: NodeJS.Signals): void => {
       // A second Ctrl-C exits immediately.
       if (stop.signal.aborted) process.exit(INTERRUPTED_EXIT_CODE)
-      stop.abort(new Error('interrupted', { cause: name }))
+      stop.abort(name === 'SIGINT' ? new Error('interrupted') : new Termination('interrupted'))
     }
     for (const name of SIGNALS) process.on(name, interrupt)
     return {

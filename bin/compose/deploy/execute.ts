@@ -5,7 +5,6 @@ import { ownedByNamespace } from '../../../lib/domain/compose/names.ts'
 import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
 import { isDryRun } from '../../../lib/domain/operations/apply/apply.ts'
 import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
-import { describeFailure } from '../../../lib/domain/operations/client/failure.ts'
 import { claimProject, deployProject } from '../../../lib/domain/operations/compose/deploy.ts'
 import type { ProjectDeployment } from '../../../lib/domain/operations/compose/resolve.ts'
 import { DEFAULT_TIMEOUT_MS, TransactionFailure } from '../../../lib/domain/operations/rollout/apply-and-wait.ts'
@@ -57,7 +56,7 @@ export async function executePlan(
   if (handover !== 'Succeeded') {
     const existing = await claimProject(transaction, lock, deployment.plan)
     if (existing === undefined) return undefined
-    if (handover && options.atomic) warnOfLocalRun(transaction.session, handover)
+    if (handover) warnOfLocalRun(transaction.session, handover, options)
     await deployProject(transaction, lock, deployment, existing)
   }
   await reportResult(operation, reviewed, writes > 0)
@@ -85,11 +84,9 @@ async function handOver(
   try {
     return await runAsRollout(session, request, interrupted)
   } catch (error) {
+    if (!(error instanceof RolloutFailure)) throw error
     // Unless the server has begun, a new namespace is still this transaction's to report and revert.
-    if (error instanceof RolloutFailure && error.rejection !== undefined) throw new CommandFailure([error.rejection])
-    throw new TransactionFailure(
-      'Failed',
-      interrupted.aborted && error === interrupted.reason ? [] : [describeFailure(error)],
-    )
+    if (error.rejection !== undefined) throw new CommandFailure([error.rejection])
+    throw new TransactionFailure('Failed', error.messages)
   }
 }

@@ -77,6 +77,7 @@ async function prepareAndExecute<Prepared extends { readonly plan: ProjectPlan }
     if (applied !== undefined) return applied
     await lock.release()
     transaction.applied.clear()
+    operation.report.note('another command has come first; planning again')
   }
   throw new ProjectError('other clients keep changing the project; run this command again when they have finished')
 }
@@ -85,4 +86,6 @@ async function prepareAndExecute<Prepared extends { readonly plan: ProjectPlan }
 export async function createNamespace({ transaction }: Operation, { state, manifests }: ProjectPlan): Promise<void> {
   const namespaces = manifests.filter(({ object }) => object.kind === NAMESPACES.kind)
   if (state.isNamespaceMissing) await applyAll(transaction, namespaces)
+  // Another command has since deployed to the namespace that an earlier plan created, so a revert must keep it.
+  else if (state.own.length > 0) transaction.changes.length = 0
 }

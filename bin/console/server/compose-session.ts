@@ -9,6 +9,7 @@ import type { Io } from '../../cli/terminal/io.ts'
 import { createOutput } from '../../cli/terminal/output.ts'
 import { rollback } from '../../compose/commands/deployment.ts'
 import { start, stop } from '../../compose/commands/lifecycle.ts'
+import { withHistoryLimit } from './history-limit.ts'
 import { HttpError } from './responses.ts'
 
 export type ProjectCommand =
@@ -43,7 +44,7 @@ export async function runProjectCommand(
     interruption: () => ({ signal, release: () => {} }),
   }
   const out = createOutput(io, () => {})
-  const api = createApi(connection, projectName, out.warn)
+  const api = withHistoryLimit(createApi(connection, projectName, out.warn))
   try {
     await dispatch({ io, out, api, signal }, projectName, command)
     return output

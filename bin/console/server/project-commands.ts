@@ -1,15 +1,14 @@
 /** Runs `flotilla compose rollback`, `stop` and `start` with the user's credentials. */
 
-import { gunzipSync } from 'node:zlib'
 import { PROJECT_LABEL } from '../../../crds/keys/compose.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { recordAt } from '../../../crds/kind/record.ts'
-import { HISTORY_KEY, HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
+import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
 import type { FailoverOptions } from '../../../lib/client/failover.ts'
 import { objectPath, SECRETS } from '../../../lib/client/resources.ts'
 import { namespaceName } from '../../../lib/domain/compose/names.ts'
 import type { RollbackResult } from '../../../lib/domain/server-api/project-commands.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
+import { Termination } from '../../cli/terminal/io.ts'
 import type { ProjectCommand } from './compose-session.ts'
 import { requestUpstream } from './proxy.ts'
 import { HttpError } from './responses.ts'
@@ -26,8 +25,6 @@ interface Project {
 }
 
 const MAX_RUNNING = 3
-/** The shared console is part of the server, which a tenant's record must not enlarge more than a request could. */
-const MAX_HISTORY_BYTES = 4 * 2 ** 20
 const TIMEOUT_MS = 30 * 60_000
 
 export class ProjectCommands {
@@ -77,7 +74,7 @@ export class ProjectCommands {
   }
 
   close(): void {
-    this.#closed.abort()
+    this.#closed.abort(new Termination('the console is stopping'))
   }
 
   /** Also keeps a user without access to the project from starting a command. */
@@ -86,15 +83,12 @@ export class ProjectCommands {
       throw new HttpError(400, '"namespace" must be the namespace of a Compose project')
     const path = objectPath(SECRETS, HISTORY_SECRET, namespace)
     const { statusCode, body } = await requestUpstream(this.#upstream, user.authHeaders, path, { method: 'GET' })
-    const secret = (await body.json()) as ApiObject
-    const { metadata, message } = secret
+    const { metadata, message } = (await body.json()) as ApiObject
     if (statusCode !== 200 && statusCode !== 404) throw new HttpError(statusCode, String(message))
     const project = metadata?.labels?.[PROJECT_LABEL]
     // A tenant can edit the label, which must not lead an administrator to another project.
     if (project === undefined || namespaceName(project) !== namespace)
       throw new HttpError(404, 'No deployment of this project is recorded. Run "flotilla compose up".')
-    if (isTooLarge(secret))
-      throw new HttpError(413, 'This project is too large for the console. Use "flotilla compose".')
     return { name: project, namespace, version: metadata.resourceVersion ?? '' }
   }
 
@@ -108,16 +102,5 @@ export class ProjectCommands {
     kubeconfig.users = [{ name: 'user', token: authorization.replace(/^Bearer /, '') }]
     kubeconfig.contexts = kubeconfig.contexts.map((context) => ({ ...context, user: 'user' }))
     return connection
-  }
-}
-
-/** A damaged record is not, and counts as empty. */
-function isTooLarge(history: ApiObject): boolean {
-  const encoded = String(recordAt(history, 'data')?.[HISTORY_KEY] ?? '')
-  try {
-    gunzipSync(Buffer.from(encoded, 'base64'), { maxOutputLength: MAX_HISTORY_BYTES })
-    return false
-  } catch (error) {
-    return error instanceof RangeError
   }
 }

@@ -20,6 +20,8 @@ export interface LogPage {
   readonly entries: readonly LogEntry[]
   readonly phase?: RolloutPhase | undefined
   readonly message?: string | undefined
+  /** No controller has ever led this fleet, so it is futile to wait for one. */
+  readonly lacksControllers?: boolean | undefined
   /** It was rejected only because its project has changed since it was planned. */
   readonly isOutdated?: boolean | undefined
 }

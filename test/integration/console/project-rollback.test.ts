@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import type { Browser, Page } from 'playwright-core'
 import * as assert from 'uvu/assert'
+import { runProjectCommand } from '../../../bin/console/server/compose-session.ts'
 import { startConsole } from '../../../bin/console/server/loopback.ts'
 import { startSharedConsole } from '../../../bin/console/server/shared.ts'
 import { createFileSource } from '../../../bin/console/server/upstream.ts'
@@ -131,6 +132,18 @@ test('a record with an object of another namespace is rejected', async () => {
   const body = { ...secret, data: { 'v1.json.gz': gzipSync(JSON.stringify(history)).toString('base64') } }
   await fleet.request('PUT', `/api/v1/namespaces/shop/secrets/${HISTORY_SECRET}`, { body })
   assert.match((await project.flotilla('compose -p shop rollback')).stderr, 'cannot belong to the project')
+})
+
+test('the console does not plan with an oversized record', async () => {
+  const secret = await fleet.admin.get(Secret, HISTORY_SECRET, { namespace: 'shop' })
+  const previous = { objects: Array(20_000).fill({ kind: 'Job', metadata: {} }), settings: {}, tasks: [] }
+  const data = { 'v1.json.gz': gzipSync(JSON.stringify({ settings: {}, previous })).toString('base64') }
+  await fleet.request('PUT', `/api/v1/namespaces/shop/secrets/${HISTORY_SECRET}`, { body: { ...secret, data } })
+  const connection = createFileSource([fleet.kubeconfig]).load()
+  const preview = runProjectCommand(connection, 'shop', { action: 'preview' }, new AbortController().signal)
+  const outcome = await preview.catch((error: Error) => error.message)
+  await fleet.admin.patch(Secret, HISTORY_SECRET, { namespace: 'shop', type: 'merge', body: { data: secret.data } })
+  assert.match(outcome, 'too large for the console')
 })
 
 test.run()

@@ -65,12 +65,16 @@ export async function runStoredDeployment(
 
 /** Takes the lock, and returns the objects of the namespace. Undefined if another command has come first. */
 export async function claimProject(
-  { session, progress }: Transaction,
+  { session, writeSession, progress }: Transaction,
   lock: ProjectLock,
   { project, stateDigest }: Pick<ComposePlan, 'project' | 'stateDigest'>,
 ): Promise<Listed[] | undefined> {
   if (stateDigest === undefined) return []
-  if (progress.hasBaseline) return listExisting(await readProjectState(session, project))
+  if (progress.hasBaseline) {
+    // A cancellation takes effect later, where it also reverts the records. Nothing fails a complete deployment.
+    const reading = readProjectState(writeSession, project).then(listExisting)
+    return await (progress.completedSteps ? reading.catch(() => []) : reading)
+  }
   const outcome = await lock.tryAcquire(session.signal)
   if (outcome === 'busy') return undefined
   progress.isLocked = outcome === 'acquired'
@@ -100,7 +104,7 @@ export async function deployProject(
   if (!progress.completedSteps) {
     lock.lost.throwIfAborted()
     await rollOut(transaction, lock, plan, resolved)
-    // What follows deletes objects that a revert would need.
+    // A revert would not take back the records that follow.
     progress.completedSteps = 1
     await transaction.checkpoint()
   }

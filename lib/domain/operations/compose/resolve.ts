@@ -8,7 +8,7 @@ import { namespaceName, projectLabels } from '../../compose/names.ts'
 import type { Manifest } from '../../manifests/manifest-text.ts'
 import type { Change } from '../rollout/change.ts'
 import type { Listed } from '../rollout/references.ts'
-import type { RolloutPlan } from './roll-out.ts'
+import type { OrderedPlan } from './roll-out.ts'
 import { objectKey, type ProjectState } from './state.ts'
 
 /** What a command hands to the executor, in its own process or through a Rollout. */
@@ -17,7 +17,7 @@ export interface ProjectDeployment {
   readonly manifests: readonly Manifest[]
 }
 
-export interface ResolvedPlan extends RolloutPlan {
+export interface ResolvedPlan extends OrderedPlan {
   readonly supersededSecrets: readonly Listed[]
 }
 
@@ -38,11 +38,7 @@ export function resolvePlan(
   ]
   const byUid = new Map(known.map((each) => [each.object.metadata.uid, each]))
   const findObjects = (uids: readonly string[]): Listed[] => uids.flatMap((uid) => byUid.get(uid) ?? [])
-  const findManifest = (index: number): Manifest => {
-    const manifest = manifests[index]
-    if (manifest === undefined) throw new Error(`the plan refers to object ${index}, but has only ${manifests.length}`)
-    return manifest
-  }
+  const findManifest = (index: number): Manifest => manifests[index] as Manifest
   return {
     namespace: namespaceName(plan.project),
     label: projectLabels(plan.project)[PROJECT_LABEL] ?? '',

@@ -44,7 +44,7 @@ export interface ProjectWrites {
   readonly obsolete: readonly Listed[]
 }
 
-export interface RolloutPlan extends ProjectWrites {
+export interface OrderedPlan extends ProjectWrites {
   readonly namespace: string
   /** The value of the project's label. */
   readonly label: string
@@ -54,7 +54,7 @@ export interface RolloutPlan extends ProjectWrites {
 
 interface Context {
   readonly transaction: Transaction
-  readonly plan: RolloutPlan
+  readonly plan: OrderedPlan
   readonly watch: NamespaceWatch
   /** The services whose workload is written. */
   readonly changed: ReadonlySet<string>
@@ -68,7 +68,7 @@ interface Context {
  * Skips the manifests in `transaction.applied`. With `--wait` or `--atomic`, also waits until every service is up.
  * Returns the deadline that is left for further checks.
  */
-export async function rollOutProject(transaction: Transaction, plan: RolloutPlan, untilMs: number): Promise<number> {
+export async function rollOutProject(transaction: Transaction, plan: OrderedPlan, untilMs: number): Promise<number> {
   const { session, options } = transaction
   const changed = plan.services.filter(({ workload }) => !plan.unchanged.has(workload))
   const context: Context = {

@@ -71,7 +71,7 @@ export interface Reverted {
 export interface Transaction<Session extends ApiSession = ApiSession> {
   /** For reads and waits. Its signal aborts on an interruption and on `stop`, after which no write starts. */
   readonly session: Session
-  /** Its signal never aborts, so that an interruption cannot leave the outcome of a write unknown. */
+  /** An interruption does not abort its signal, and so cannot leave the outcome of a write unknown. */
   readonly writeSession: Session
   /** Aborts on Ctrl-C. */
   readonly interrupted: AbortSignal
