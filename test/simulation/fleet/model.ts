@@ -12,7 +12,10 @@ export interface TaskSpec {
   readonly workload: string
   readonly version: string
   readonly dataPath: string | undefined
-  readonly startupMs: number
+  /** Undefined if the task never becomes ready. */
+  readonly startupMs: number | undefined
+  /** The task then exits with code 0. Without it, the task runs until it is stopped. */
+  readonly durationMs?: number | undefined
   /** Called when the task has become ready or has exited. */
   readonly onChange: () => void
 }
@@ -24,6 +27,8 @@ export interface Task {
   readonly startedMs: number
   readonly pid: number
   readonly state: 'starting' | 'ready' | 'stopping' | 'exited'
+  /** When it has finished its work, and exited with code 0. */
+  readonly completedMs: number | undefined
   stop(): void
   kill(): void
 }

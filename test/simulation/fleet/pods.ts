@@ -1,9 +1,13 @@
-/** Models the pod runtime: one container with the image `WORKLOAD:VERSION`. The real agent code provides its volume. */
+/**
+ * Models the pod runtime: one container with the image `WORKLOAD:VERSION`. The real agent code provides its volume.
+ * The container of a Job completes, and one with the argument `HANG` never becomes ready.
+ */
 import { PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { uidOf } from '../../../node-agent/bound-objects.ts'
 import { watchClaimedVolumes } from '../../../node-agent/pods/volumes/claimed.ts'
@@ -13,8 +17,11 @@ import { ModeledTask } from './task.ts'
 
 type Options = Omit<Parameters<typeof watchClaimedVolumes>[0], 'onChange'>
 
+export const HANG = '--hang'
+
 const CREATE_MS = 50
 const STARTUP_MS = 1_000
+const JOB_MS = 2_000
 const RETRY = { requeueAfterMs: 2_000 }
 
 export function modelPods(host: Host, options: Options): Runnable {
@@ -43,18 +50,21 @@ export function modelPods(host: Host, options: Options): Runnable {
     const dataPath = await mountClaim(pod)
     await elapse(CREATE_MS)
     const { name } = pod.metadata
-    const [workload = '', version = ''] = pod.spec.containers[0]?.image?.split(':') ?? []
+    const [container] = pod.spec.containers
+    const [workload = '', version = ''] = container?.image?.split(':') ?? []
+    const startupMs = container?.args?.includes(HANG) ? undefined : STARTUP_MS
+    const durationMs = pod.spec.restartPolicy === 'Never' ? JOB_MS : undefined
     const onChange = (): void => host.onContainerChange?.()
     containers.set(
       uidOf(pod),
-      new ModeledTask(host, { name, workload, version, dataPath, startupMs: STARTUP_MS, onChange }),
+      new ModeledTask(host, { name, workload, version, dataPath, startupMs, durationMs, onChange }),
     )
   }
 
   const reconcile: Reconcile = async ({ name: uid }) => {
     const pod = pods.list().find((candidate) => uidOf(candidate) === uid)
     const { name = '', namespace = '', deletionTimestamp } = pod?.metadata ?? {}
-    if (pod === undefined || deletionTimestamp || pod.status?.phase === 'Failed') {
+    if (pod === undefined || deletionTimestamp || isTerminal(pod)) {
       containers.get(uid)?.stop()
       if (containers.get(uid)?.state === 'stopping') return DONE
       containers.delete(uid)
@@ -63,7 +73,8 @@ export function modelPods(host: Host, options: Options): Runnable {
         await client.delete(Pod, name, { namespace, uid, graceSeconds: 0 }).catch(ignoreApiError(404, 409))
       return DONE
     }
-    if ((containers.get(uid)?.state ?? 'exited') === 'exited')
+    const { state = 'exited', completedMs } = containers.get(uid) ?? {}
+    if (state === 'exited' && completedMs === undefined)
       await start(pod).catch((err: unknown) => log.warn({ err, pod: name }, 'cannot start a pod'))
     const status = planStatus(pod, containers.get(uid))
     const body = { metadata: { uid }, status }
@@ -77,23 +88,32 @@ export function modelPods(host: Host, options: Options): Runnable {
 /** Undefined if the status is up to date. */
 function planStatus({ spec, status }: Readonly<Pod>, task: Task | undefined): object | undefined {
   const ready = task?.state === 'ready'
+  const phase = task?.completedMs === undefined ? 'Running' : 'Succeeded'
   const stored = status?.conditions ?? []
   const wasReady = stored.some((condition) => condition.type === 'Ready' && condition.status === 'True')
-  if (ready === wasReady && (task === undefined || status?.phase === 'Running')) return undefined
+  if (ready === wasReady && (task === undefined || status?.phase === phase)) return undefined
 
   const types = ['Ready', 'ContainersReady']
   const lastTransitionTime = new Date().toISOString()
   const own = types.map((type) => ({ type, status: ready ? 'True' : 'False', lastTransitionTime }))
   const conditions = [...stored.filter(({ type }) => !types.includes(type)), ...own]
   if (task === undefined) return { conditions }
-  const state = { running: { startedAt: new Date(task.startedMs).toISOString() } }
   const containerStatuses = spec.containers.map(({ name, image }) => ({
     name,
     image,
     imageID: image,
     ready,
     restartCount: 0,
-    state,
+    state: describeState(task),
   }))
-  return { phase: 'Running', conditions, containerStatuses }
+  const ip = `10.244.${Math.floor(task.pid / 256)}.${task.pid % 256}`
+  return { phase, conditions, containerStatuses, podIP: ip, podIPs: [{ ip }] }
+}
+
+function describeState({ startedMs, completedMs }: Task): object {
+  const startedAt = new Date(startedMs).toISOString()
+  if (completedMs === undefined) return { running: { startedAt } }
+  return {
+    terminated: { exitCode: 0, reason: 'Completed', startedAt, finishedAt: new Date(completedMs).toISOString() },
+  }
 }

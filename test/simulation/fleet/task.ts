@@ -15,6 +15,7 @@ export class ModeledTask implements Task {
   readonly pid: number
   readonly #process: SimulatedProcess
   state: Task['state'] = 'starting'
+  completedMs: number | undefined
 
   constructor(host: Host, spec: TaskSpec) {
     this.host = host
@@ -29,11 +30,8 @@ export class ModeledTask implements Task {
       host.fleet.data.onStart(this)
       this.#keepWriting()
     }
-    this.#process.post(spec.startupMs, () => {
-      if (this.state !== 'starting') return
-      this.state = 'ready'
-      spec.onChange()
-    })
+    if (spec.startupMs !== undefined) this.#process.post(spec.startupMs, () => this.#becomeReady())
+    if (spec.durationMs !== undefined) this.#process.post(spec.durationMs, () => this.#complete())
   }
 
   /** Sends SIGTERM. Like a database, the task writes once more before it exits. */
@@ -55,6 +53,19 @@ export class ModeledTask implements Task {
     this.#process.kill()
     this.host.tasks.delete(this)
     this.#record('has exited')
+  }
+
+  #becomeReady(): void {
+    if (this.state !== 'starting') return
+    this.state = 'ready'
+    this.spec.onChange()
+  }
+
+  #complete(): void {
+    if (this.state === 'stopping') return
+    this.completedMs = Date.now()
+    this.kill()
+    this.spec.onChange()
   }
 
   #keepWriting(): void {

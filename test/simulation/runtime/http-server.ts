@@ -48,6 +48,7 @@ export class ServerSocket extends Duplex {
     // HTTP/1.0 has no chunked encoding, so the body of the response needs no parser.
     Object.assign(request, { method, url: path, httpVersionMajor: 1, httpVersionMinor: 0, complete: true })
     request.headers = { ...headers, host: 'flotilla', 'content-length': String(Buffer.byteLength(body ?? '')) }
+    request.rawHeaders = Object.entries(headers).flat()
     if (body) request.push(body)
     request.push(null)
 
