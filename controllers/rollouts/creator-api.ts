@@ -10,10 +10,12 @@ import { formatRolloutUser } from '../../lib/domain/rollouts/state.ts'
 interface Settings extends Pick<UserApi, 'namespace'>, Pick<RequestOptions, 'onWarning'> {
   /** After it has aborted, every call fails for good. */
   readonly signal: AbortSignal
+  /** Called before a request fails for lack of a response. It may abort `signal`. */
+  readonly onUnreachable: (error: UnreachableError) => void
 }
 
 export function connectAsCreator(client: ApiClient, rollout: Metadata, settings: Settings): UserApi {
-  const { namespace, onWarning, signal: stopped } = settings
+  const { namespace, onWarning, onUnreachable, signal: stopped } = settings
   const user = client.impersonate(formatRolloutUser(rollout))
   const rethrow =
     (signal: AbortSignal | undefined) =>
@@ -25,6 +27,10 @@ export function connectAsCreator(client: ApiClient, rollout: Metadata, settings:
     stopped.throwIfAborted()
     return await send().catch(rethrow(signal))
   }
+  const reportUnreachable = (error: unknown): never => {
+    if (error instanceof UnreachableError) onUnreachable(error)
+    throw error
+  }
   async function* readBody(body: AsyncIterable<Uint8Array>, signal: AbortSignal | undefined) {
     try {
       yield* body
@@ -35,7 +41,7 @@ export function connectAsCreator(client: ApiClient, rollout: Metadata, settings:
   return {
     namespace,
     request: (method, path, options) =>
-      call(options?.signal, () => user.request(method, path, { onWarning, ...options })),
+      call(options?.signal, () => user.request(method, path, { onWarning, ...options })).catch(reportUnreachable),
     stream: async (path, options) =>
       readBody(await call(options.signal, () => user.stream(path, { onWarning, ...options })), options.signal),
     openSocket: (path, signal) => call(signal, () => user.openSocket(path, signal)),

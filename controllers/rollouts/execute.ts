@@ -5,6 +5,7 @@ import type { ApiObject, Metadata } from '../../crds/kind/kind.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import { Rollout, type RolloutStatus } from '../../crds/rollout/rollout.ts'
 import { orderSteps } from '../../crds/rollout/steps.ts'
+import { childController } from '../../lib/async/abort.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { ControllerDeps } from '../../lib/controller/controller.ts'
@@ -29,6 +30,7 @@ import {
   type Plan,
   type RolloutPhase,
 } from '../../lib/domain/rollouts/state.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { connectAsCreator } from './creator-api.ts'
 import { remainingStartMs } from './plan.ts'
@@ -42,6 +44,10 @@ interface Context extends Pick<ControllerDeps, 'events'> {
   readonly signal: AbortSignal
 }
 
+interface Attempt extends Context {
+  readonly onUnreachable: (error: Error) => void
+}
+
 interface Outcome {
   readonly phase: keyof typeof SUMMARIES
   /** For the log. */
@@ -51,6 +57,9 @@ interface Outcome {
 const MAX_NAMED_OBJECTS = 5
 /** The lock of a project outlasts the reboot of a single server, so that no command changes a half-deployed project. */
 const LOCK_SECONDS = 600
+/** If the server is reachable after each of them, the request itself is the cause, and may fail the Rollout. */
+const MAX_RESTARTS = 3
+const RESTART_DELAY_MS = 1_000
 const SUMMARIES = {
   Succeeded: 'the objects were applied, and nothing has failed',
   Rejected: 'nothing was changed',
@@ -60,8 +69,28 @@ const SUMMARIES = {
   RevertFailed: 'the revert is incomplete',
 } satisfies Partial<Record<RolloutPhase | typeof OUTDATED, string>>
 
-/** Resolves once the Rollout has ended. After a rejection, another call continues it. */
-export async function executeRollout({ name, namespace = '', uid }: Metadata, context: Context): Promise<void> {
+/**
+ * Resolves once the Rollout has ended. After a rejection, another call continues it. A request without a response is
+ * handled like a crash, because the journal can tell what became of a write, and an outage is no fault of the release.
+ */
+export async function executeRollout(metadata: Metadata, context: Context): Promise<void> {
+  for (let restarts = 0; ; restarts++) {
+    const attempt = childController(context.signal)
+    const onUnreachable = (error: Error): void => {
+      if (restarts < MAX_RESTARTS) attempt.abort(error)
+    }
+    try {
+      return await continueRollout(metadata, { ...context, signal: attempt.signal, onUnreachable })
+    } catch (error) {
+      if (!attempt.signal.aborted || context.signal.aborted) throw error
+    } finally {
+      attempt.abort()
+    }
+    await sleep(systemClock, RESTART_DELAY_MS, context.signal)
+  }
+}
+
+async function continueRollout({ name, namespace = '', uid }: Metadata, context: Attempt): Promise<void> {
   const { client, signal } = context
   // The cache may lack the last journal.
   const rollout = await client.get(Rollout, name, { namespace, signal }).catch(ignoreApiError(404))
@@ -121,11 +150,11 @@ async function accept(rollout: Readonly<Rollout>, { client, signal }: Context): 
   await writeStatus(client, rollout, { phase: 'Progressing' }, signal)
 }
 
-async function run(rollout: Readonly<Rollout>, plan: Plan, recorder: Recorder, context: Context): Promise<Outcome> {
-  const { client, interrupted, signal } = context
+async function run(rollout: Readonly<Rollout>, plan: Plan, recorder: Recorder, context: Attempt): Promise<Outcome> {
+  const { client, interrupted, onUnreachable, signal } = context
   const { out, journal } = recorder
   const namespace = plan.command?.defaultNamespace ?? rollout.metadata.namespace ?? ''
-  const api = connectAsCreator(client, rollout.metadata, { namespace, onWarning: out.warn, signal })
+  const api = connectAsCreator(client, rollout.metadata, { namespace, onWarning: out.warn, onUnreachable, signal })
   try {
     await deploy({ api, out, signal }, rollout, plan, { interrupted, journal })
     return { phase: 'Succeeded', result: [] }

@@ -107,4 +107,43 @@ for (const [name, isGood, isCanceled, expected] of [
     await mapConcurrentlyInOrder(limits, 12, crashAfter, async () => {})
   })
 
+type RequestFilter = (...request: Parameters<ApiClient['request']>) => boolean
+
+/** The server handles the selected requests, but their responses do not arrive. */
+async function executeLosingResponses(rollout: Rollout, isLost: RequestFilter): Promise<void> {
+  const { admin } = server
+  const impersonate: ApiClient['impersonate'] = (name) => {
+    const user = admin.impersonate(name)
+    const request: typeof user.request = async (method, path, options) => {
+      if (!isLost(method, path, options)) return await user.request(method, path, options)
+      await user.request(method, path, options).catch(() => {})
+      throw new Error('ECONNRESET')
+    }
+    return { ...user, request }
+  }
+  await executeRollout(rollout.metadata, {
+    client: { ...admin, impersonate },
+    events,
+    interrupted: NEVER,
+    signal: NEVER,
+  })
+}
+
+test('a good release survives the loss of a response', async () => {
+  let creations = 0
+  await executeLosingResponses(await createRelease('lost', true), (method, path, options) => {
+    const isCreation = method === 'POST' && path.endsWith('/configmaps') && !options?.query?.dryRun
+    return isCreation && ++creations === 1
+  })
+  assert.is(creations, 2)
+  assert.equal(await readResult('lost'), { phase: 'Succeeded', values: NEW, others: [] })
+})
+
+test('a request that never gets a response ends the Rollout', async () => {
+  await executeLosingResponses(await createRelease('silent', true), (_method, path) =>
+    path.endsWith('/configmaps/late'),
+  )
+  assert.equal(await readResult('silent'), { phase: 'Rejected', values: OLD, others: [] })
+})
+
 test.run()
