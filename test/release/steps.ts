@@ -113,7 +113,7 @@ const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
       name: 'simulation-crashes',
       command: ['test/simulation/main.ts', '--scenario', 'sweep', '--sweep', '--stride', '11'],
       footprint: 'processes',
-      minutes: 3,
+      minutes: 6,
     },
   ],
   nightly: [
@@ -150,7 +150,7 @@ const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
       name: 'simulation-crashes-long',
       command: ['test/simulation/main.ts', '--scenario', 'sweep', '--sweep'],
       footprint: 'processes',
-      minutes: 40,
+      minutes: 75,
     },
   ],
 }

@@ -20,7 +20,8 @@ function parseCount(text: string): number {
 }
 
 function parseCrash(text: string): Crash {
-  const [, victim, write = ''] = /^(server|controllers|(?:agent|machine)-m[1-3])@(\d+)$/.exec(text) ?? []
+  const [, victim, write = ''] =
+    /^(server|controllers|leader|terminal|(?:agent|machine)-m[1-3])@(\d+)$/.exec(text) ?? []
   if (victim === undefined) throw new InvalidArgumentError('Expected a value such as controllers@12 or agent-m1@3.')
   return { victim: victim as Victim, afterWrite: parseCount(write) }
 }
@@ -35,7 +36,10 @@ export function parseOptions(): Options {
     .option('--sweep', 'repeat each scenario of the group "sweep" with a crash after each write')
     .option('--stride <N>', 'run only every Nth crash of a sweep', parseCount, 1)
     .addOption(
-      new Option('--crash <VICTIM@WRITE>', 'run one crash of a sweep: server, controllers, agent-m1 or machine-m1')
+      new Option(
+        '--crash <VICTIM@WRITE>',
+        'run one crash of a sweep: server, controllers, leader, terminal, agent-m1 or machine-m1',
+      )
         .argParser(parseCrash)
         .conflicts('sweep'),
     )

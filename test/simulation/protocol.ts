@@ -1,7 +1,10 @@
 /** The messages between the simulator and its worker. */
 
-/** A `machine` loses power, and boots again. */
-export type Victim = 'server' | 'controllers' | `agent-${string}` | `machine-${string}`
+/**
+ * A `machine` loses power, and boots again. So does the `leader`, which is the host of the server and the controllers.
+ * The `terminal` of a command hangs up.
+ */
+export type Victim = 'server' | 'controllers' | 'leader' | 'terminal' | `agent-${string}` | `machine-${string}`
 
 export interface Crash {
   readonly victim: Victim

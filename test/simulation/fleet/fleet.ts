@@ -47,6 +47,8 @@ export class Fleet implements FleetView {
   readonly crashed: Victim[] = []
   /** The time by which the victim of the last crash is running again. */
   recoveredAtMs = 0
+  /** What the running command does when its terminal hangs up. */
+  onHangUp: (() => Promise<unknown>) | undefined
   #crash: Crash | undefined
 
   constructor(pki: Files) {
@@ -122,12 +124,20 @@ export class Fleet implements FleetView {
     const [component, machine = ''] = victim.split('-')
     if (component === 'server') this.server.daemon.crash()
     else if (component === 'controllers') this.controllers.crash()
+    else if (component === 'leader') this.#rebootLeader()
+    else if (component === 'terminal') kernel.root.post(0, () => this.onHangUp?.())
     else if (component === 'agent') this.host(machine).agent.crash()
     else {
       const host = this.host(machine)
       host.powerOff()
       kernel.root.post(kernel.random.pick(REBOOT_MS), () => host.powerOn())
     }
+  }
+
+  #rebootLeader(): void {
+    const outageMs = kernel.random.pick(REBOOT_MS)
+    this.server.daemon.start(outageMs)
+    this.controllers.start(outageMs)
   }
 }
 

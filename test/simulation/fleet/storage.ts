@@ -2,6 +2,7 @@
 import { Safeguards } from '../../../api-server/backups/offline/safeguards.ts'
 import { openMemoryStore } from '../../../api-server/store/memory.ts'
 import { type KeyValue, type Operation, prefixRange, type Store } from '../../../api-server/store/store.ts'
+import { LOCK_NAME } from '../../../lib/domain/compose/names.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { listKeyViolations } from '../../support/objects/declared-keys.ts'
 import { elapse } from '../runtime/kernel.ts'
@@ -18,7 +19,6 @@ export interface StorageObserver {
 
 /** As in a real restore, the new revisions are above all that the fleet has seen. */
 const RESTORE_GAP = 1_000_000_000n
-/** Heartbeats and Events are neither traced nor followed by a crash. */
 const ROUTINE_KEY = /\/(?:leases|events)\//
 
 export class Storage {
@@ -41,7 +41,7 @@ export class Storage {
       await elapse(1)
       const result = await commit(transaction, options)
       for (const message of transaction.operations.flatMap(checkKeys)) this.#observer.onKeyViolation(message)
-      const operations = transaction.operations.filter(({ key }) => !ROUTINE_KEY.test(key))
+      const operations = transaction.operations.filter((operation) => !isRoutine(operation))
       if (result.ok && operations.length > 0) this.#observer.onWrite(operations.map(describeOperation).join(', '))
       return result
     }
@@ -56,6 +56,12 @@ export class Storage {
     this.#store = openMemoryStore({ content: { revision: this.#store.revision + RESTORE_GAP, items } })
     return safeguards.minimumOutageMs
   }
+}
+
+/** Heartbeats, renewals and Events are neither traced nor followed by a crash. */
+function isRoutine(operation: Operation): boolean {
+  if (!operation.key.endsWith(`/${LOCK_NAME}`)) return ROUTINE_KEY.test(operation.key)
+  return 'value' in operation && Buffer.from(operation.value).includes('"renewTime"')
 }
 
 function checkKeys(operation: Operation): string[] {
