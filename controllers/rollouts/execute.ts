@@ -45,7 +45,7 @@ interface Context extends Pick<ControllerDeps, 'events'> {
 }
 
 interface Attempt extends Context {
-  readonly onUnreachable: (error: Error) => void
+  readonly onOutage: (error: Error) => void
 }
 
 interface Outcome {
@@ -70,17 +70,17 @@ const SUMMARIES = {
 } satisfies Partial<Record<RolloutPhase | typeof OUTDATED, string>>
 
 /**
- * Resolves once the Rollout has ended. After a rejection, another call continues it. A request without a response is
+ * Resolves once the Rollout has ended. After a rejection, another call continues it. A request that meets an outage is
  * handled like a crash, because the journal can tell what became of a write, and an outage is no fault of the release.
  */
 export async function executeRollout(metadata: Metadata, context: Context): Promise<void> {
   for (let restarts = 0; ; restarts++) {
     const attempt = childController(context.signal)
-    const onUnreachable = (error: Error): void => {
+    const onOutage = (error: Error): void => {
       if (restarts < MAX_RESTARTS) attempt.abort(error)
     }
     try {
-      return await continueRollout(metadata, { ...context, signal: attempt.signal, onUnreachable })
+      return await continueRollout(metadata, { ...context, signal: attempt.signal, onOutage })
     } catch (error) {
       if (!attempt.signal.aborted || context.signal.aborted) throw error
     } finally {
@@ -151,10 +151,10 @@ async function accept(rollout: Readonly<Rollout>, { client, signal }: Context): 
 }
 
 async function run(rollout: Readonly<Rollout>, plan: Plan, recorder: Recorder, context: Attempt): Promise<Outcome> {
-  const { client, interrupted, onUnreachable, signal } = context
+  const { client, interrupted, onOutage, signal } = context
   const { out, journal } = recorder
   const namespace = plan.command?.defaultNamespace ?? rollout.metadata.namespace ?? ''
-  const api = connectAsCreator(client, rollout.metadata, { namespace, onWarning: out.warn, onUnreachable, signal })
+  const api = connectAsCreator(client, rollout.metadata, { namespace, onWarning: out.warn, onOutage, signal })
   try {
     await deploy({ api, out, signal }, rollout, plan, { interrupted, journal })
     return { phase: 'Succeeded', result: [] }
