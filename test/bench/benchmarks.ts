@@ -27,6 +27,7 @@ import { network } from './network.ts'
 import { pods } from './pods.ts'
 import { postgresqlPause } from './postgresql-pause.ts'
 import { rest } from './rest.ts'
+import { rollout } from './rollout.ts'
 import { scheduler } from './scheduler.ts'
 import { services } from './services.ts'
 import { simulate } from './simulate.ts'
@@ -47,6 +48,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   containers,
   compose,
   deploy,
+  rollout,
   failover,
   etcdLeader,
   creates,
