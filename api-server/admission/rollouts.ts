@@ -21,6 +21,8 @@ interface Context {
   readonly authorizer: Pick<Authorizer, 'decide'>
 }
 
+/** A collision only makes one Rollout wait for another. */
+const DIGEST_LENGTH = 11
 const KEY_LOCATION = { kind: Secret as Kind, ...KEY_SECRET }
 
 export function rolloutAdmission({ registry, authorizer }: Context): AdmissionPlugin {
@@ -86,12 +88,13 @@ function sealPlan(rollout: Rollout, key: ApiObject): RolloutSpec {
     const { namespace = command?.defaultNamespace ?? metadata.namespace, name } = recordAt(object, 'metadata') ?? {}
     return `${object.kind}/${namespace}/${name}`
   })
+  const digestTarget = (target: string): string => digestFor(key, [metadata.namespace], target).slice(0, DIGEST_LENGTH)
   return {
     ...settings,
     steps: steps.map(({ apply: _objects, ...step }) => step),
     sealedPlan: createSealer(key, metadata).seal('plan', plan),
     planDigest: digestFor(key, [metadata.uid], steps),
-    targetsDigest: digestFor(key, [metadata.namespace], targets.toSorted()),
+    targetDigests: [...new Set(targets.map(digestTarget))].toSorted(),
   }
 }
 

@@ -1,7 +1,7 @@
 /** Decides which Rollouts of a namespace start, and which finished ones are deleted. Pure. */
 import { ROLLOUT_FINALIZER } from '../../crds/keys/workloads.ts'
 import type { Rollout } from '../../crds/rollout/rollout.ts'
-import { isCanceled, isFinished } from '../../lib/domain/rollouts/state.ts'
+import { byCreation, isCanceled, isFinished, overlap } from '../../lib/domain/rollouts/state.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 
 type Stored = Readonly<Rollout>
@@ -35,11 +35,14 @@ export function selectStarts(
   // The finalizer is removed after the project's lock.
   const unlocking = rollouts.filter((each) => isFinished(each) && each.metadata.finalizers?.includes(ROLLOUT_FINALIZER))
   const starts = active.filter(({ metadata }) => !running.has(metadata.uid))
+  const waiting: Stored[] = []
   for (const rollout of unfinished.filter((each) => !active.includes(each))) {
-    const { project } = rollout.spec
     const isFull = active.length >= MAX_RUNNING.namespace || running.size + starts.length >= MAX_RUNNING.fleet
-    const isBusy = project !== undefined && [...active, ...unlocking].some(({ spec }) => spec.project === project)
-    if (isFull || isBusy) continue
+    if (isFull) break
+    if ([...active, ...unlocking, ...waiting].some((other) => overlap(rollout, other))) {
+      waiting.push(rollout)
+      continue
+    }
     active.push(rollout)
     starts.push(rollout)
   }
@@ -63,10 +66,4 @@ export function selectExpired(rollouts: readonly Stored[], nowMs: number): Pruni
   const old = surplus.filter((rollout) => nowMs - endMs(rollout) >= GRACE.ms)
   const expired = [...new Set([...old, ...newestFirst.slice(GRACE.maxLength)])]
   return { expired, requeueAfterMs: surplus.length > old.length ? GRACE.ms : undefined }
-}
-
-/** Creation times have whole seconds. The version of an unchanged object tells the rest. */
-function byCreation({ metadata: one }: Stored, { metadata: other }: Stored): number {
-  const byTime = (one.creationTimestamp ?? '').localeCompare(other.creationTimestamp ?? '')
-  return byTime || Number(one.resourceVersion) - Number(other.resourceVersion)
 }

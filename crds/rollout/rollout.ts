@@ -67,7 +67,10 @@ const Spec = z
     creator: Creator.optional(),
     sealedPlan: z.string().optional().describe('Set by the server: the encrypted objects. Removed at the end.'),
     planDigest: z.string().optional().describe('Set by the server: a keyed hash of the objects.'),
-    targetsDigest: z.string().optional().describe('Set by the server: a keyed hash of the names of the objects.'),
+    targetDigests: z
+      .array(z.string())
+      .optional()
+      .describe('Set by the server: a keyed hash of the name of each object.'),
   })
   .describe('Only canceled and acknowledged can be changed.')
 export type RolloutSpec = z.output<typeof Spec>

@@ -404,9 +404,11 @@ spec:
                 planDigest:
                   description: "Set by the server: a keyed hash of the objects."
                   type: string
-                targetsDigest:
-                  description: "Set by the server: a keyed hash of the names of the objects."
-                  type: string
+                targetDigests:
+                  description: "Set by the server: a keyed hash of the name of each object."
+                  type: array
+                  items:
+                    type: string
               required:
                 - steps
             status:

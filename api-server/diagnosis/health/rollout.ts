@@ -3,6 +3,7 @@ import { Rollout } from '../../../crds/index.ts'
 import { objectPath, ROLLOUTS } from '../../../lib/client/resources.ts'
 import type { Assessment } from '../../../lib/domain/diagnosis/report.ts'
 import { isFinished } from '../../../lib/domain/rollouts/state.ts'
+import { sameJson } from '../../../lib/encoding/same-json.ts'
 import type { View } from '../view.ts'
 import { failed, HEALTHY, PROGRESSING, toBriefAssessment, withOperation } from './result.ts'
 
@@ -26,7 +27,9 @@ function supersedes({ spec, status }: Readonly<Rollout>, failure: Readonly<Rollo
   const isLater = (status?.completionTime ?? '') > (failure.status?.completionTime ?? '')
   const isSameProject = spec.project !== undefined && spec.project === failure.spec.project
   return (
-    status?.phase === 'Succeeded' && isLater && (isSameProject || spec.targetsDigest === failure.spec.targetsDigest)
+    status?.phase === 'Succeeded' &&
+    isLater &&
+    (isSameProject || sameJson(spec.targetDigests, failure.spec.targetDigests))
   )
 }
 
@@ -40,7 +43,7 @@ export function assessRollout(rollout: Readonly<Rollout>, view: View): Assessmen
     return withOperation(toBriefAssessment(rollout, verdict, PROGRESSING), { type: 'Rollout', follow, cancel })
   }
   if (!isOpenFailure(rollout, view)) return toBriefAssessment(rollout, `has ended: ${message}`, HEALTHY)
-  const advice = `${message}; for the details, run "${follow}"`
+  const advice = `${message}; its creator or an administrator gets the details with "${follow}"`
   const logPath = `${objectPath(ROLLOUTS, metadata.name, metadata.namespace)}/log?part=cause`
   const failure = failed(rollout, `Rollout${phase}`, advice, { since: completionTime, inputs: [], logPath })
   return toBriefAssessment(rollout, 'has failed', failure, [

@@ -5,12 +5,20 @@ import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import { Lease, Rollout } from '../../../crds/index.ts'
 import { ROLLOUT_FINALIZER } from '../../../crds/keys/workloads.ts'
 import { createSealer } from '../../../lib/domain/rollouts/seal.ts'
-import { type LogEntry, type LogPage, OUTDATED } from '../../../lib/domain/rollouts/state.ts'
+import {
+  byCreation,
+  isFinished,
+  type LogEntry,
+  type LogPage,
+  OUTDATED,
+  overlap,
+} from '../../../lib/domain/rollouts/state.ts'
 import { findRolloutKey } from '../../admission/rollouts.ts'
 import { mayRunRollouts } from '../../auth/rollouts.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { forbidden } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
+import { createRelatedLookup } from '../../registry/related-objects.ts'
 import { authorOf, type Call, objectRefOf } from '../call.ts'
 import { sendBytes } from '../reply.ts'
 
@@ -25,8 +33,19 @@ export async function getRolloutLog(call: Call): Promise<void> {
     })
   const entries = readEntries(registry, rollout).slice(Number(query.get('from')))
   const lacksControllers = !registry.find({ kind: Lease, namespace: 'default', name: CONTROLLERS_LEASE })
-  const page: LogPage = { entries, lacksControllers, ...toState(rollout) }
+  const page: LogPage = { entries, lacksControllers, waitsFor: findPredecessor(registry, rollout), ...toState(rollout) }
   sendBytes(reply, 200, JSON.stringify(page))
+}
+
+/** Undefined unless a running Rollout explains why this one has not started. */
+function findPredecessor(registry: Registry, rollout: Rollout): string | undefined {
+  if (rollout.status?.phase !== undefined) return undefined
+  const all = createRelatedLookup(registry, rollout.metadata.namespace).list(Rollout) as readonly Rollout[]
+  const others = all.filter((other) => !isFinished(other) && other.metadata.uid !== rollout.metadata.uid)
+  const hasStarted = ({ status }: Rollout): boolean => status?.phase !== undefined
+  if (!others.some(hasStarted)) return undefined
+  const earlier = others.filter((other) => hasStarted(other) || byCreation(other, rollout) < 0)
+  return earlier.find((other) => overlap(rollout, other))?.metadata.name
 }
 
 /** A command returns only once its project is unlocked, so that the next one need not wait. */

@@ -56,6 +56,7 @@ export async function followRollout(
   let printed = 0
   let isCanceled = false
   let isWithdrawing = false
+  let queuedUntilMs = 0
   // A controller accepts a Rollout by adding a finalizer, so the precondition decides who runs the apply.
   const withdraw = async (): Promise<void> => {
     const { metadata, status } = await readObject(api, ROLLOUTS, name, { namespace })
@@ -70,24 +71,31 @@ export async function followRollout(
     }
     return await callRoute(api, log, { query: { from: String(printed) }, signal }).catch(ignoreApiError(404))
   }
+  const relay = async ({ entries }: LogPage): Promise<void> => {
+    printed += entries.length
+    for (const { to, text } of entries)
+      if (to === 'stdout') await out.write(text)
+      else if (to === 'stderr') out.note(text)
+      else if (to === 'result') result.push(text)
+  }
   const last = await follow<LogPage, LogPage | 'withdrawn'>(
     { out, signal },
     {
       subject: `rollout/${namespace}/${name}`,
       read,
       check: async (page, { elapsedMs }) => {
-        printed += page.entries.length
-        for (const { to, text } of page.entries)
-          if (to === 'stdout') await out.write(text)
-          else if (to === 'stderr') out.note(text)
-          else if (to === 'result') result.push(text)
+        await relay(page)
         if (isFinalPhase(page.phase)) return page
         isWithdrawing = false
-        const isLate = page.lacksControllers || elapsedMs >= scaledTimeout(ACCEPT_TIMEOUT_MS)
+        if (page.waitsFor !== undefined) queuedUntilMs = elapsedMs
+        const isLate = page.lacksControllers || elapsedMs - queuedUntilMs >= scaledTimeout(ACCEPT_TIMEOUT_MS)
         const isOverdue = interrupted && (interrupted.aborted || isLate)
         if (page.phase === undefined && isOverdue) await withdraw().catch(ignoreApiError(404, 409))
         return undefined
       },
+      describe: ({ waitsFor }) =>
+        waitsFor &&
+        `waiting for rollout/${namespace}/${waitsFor}, which changes the same objects; to cancel that one, run: flotilla delete rollout/${waitsFor} -n ${namespace}`,
       onDeleted: () => {
         if (!isWithdrawing) throw new Error(`rollout/${namespace}/${name} was deleted, which cancels it`)
         return 'withdrawn'

@@ -79,7 +79,9 @@ export function start(session: Session, names: readonly string[], options: Lifec
     const { waiter } = context
     const services = await selectActive(context, names, dependsOn)
     requireClaims(context, services)
-    await inOrder(services, dependsOn, (service) => startService(context, service, services))
+    await inOrder(services, dependsOn, (service) =>
+      startService(context, service, services, names.includes(service.name)),
+    )
     if (!options.wait) return
     const wasStarted = ({ workload }: DeployedService): boolean =>
       planStart(workload, context.project.pods) !== undefined
@@ -126,7 +128,7 @@ export function scale(
     )
     await inOrder(services, dependsOn, async (service) => {
       const replicas = counts.get(service.name)
-      if (replicas === undefined) return await startService(context, service, services)
+      if (replicas === undefined) return await startService(context, service, services, false)
       await awaitDependencies(context, service, services)
       const scalesJobs = await hasFeature(session, 'RestartPolicies')
       const change = planScale(service.workload, replicas, project.pods, scalesJobs)
@@ -192,9 +194,13 @@ async function startService(
   context: Context,
   service: DeployedService,
   among: readonly DeployedService[],
+  isNamed: boolean,
 ): Promise<void> {
   const { project, report, waiter } = context
   const { name, workload, containers } = service
+  // An old migration must not run on newer data by accident.
+  if (!isNamed && containers.some(({ isRestored }) => isRestored))
+    return report.note(`service ${name} skipped; a rollback has restored it, so it runs only if you name it`)
   const change = planStart(workload, project.pods)
   if (change === undefined && isStopped(workload)) return report.note(describeScaledToZero(name))
   if (change) {

@@ -84,7 +84,11 @@ function listSupersededSecrets({ state, manifests }: ProjectPlan, history: Histo
 export function withoutUnchangedContent({ plan, manifests }: ProjectDeployment): Manifest[] {
   return manifests.map((manifest, index) => {
     const { apiVersion, kind, metadata } = manifest.object
-    const object = { apiVersion, kind, metadata: { name: metadata.name } }
+    const object = {
+      apiVersion,
+      kind,
+      metadata: { name: metadata.name, ...(metadata.namespace && { namespace: metadata.namespace }) },
+    }
     return plan.unchanged.includes(index) ? { ...manifest, object } : manifest
   })
 }

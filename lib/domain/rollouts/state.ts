@@ -20,6 +20,8 @@ export interface LogPage {
   readonly entries: readonly LogEntry[]
   readonly phase?: RolloutPhase | undefined
   readonly message?: string | undefined
+  /** The name of the Rollout that must end before this one starts. */
+  readonly waitsFor?: string | undefined
   /** No controller has ever led this fleet, so it is futile to wait for one. */
   readonly lacksControllers?: boolean | undefined
   /** It was rejected only because its project has changed since it was planned. */
@@ -51,6 +53,19 @@ export function isFinished({ status }: Readonly<Rollout>): boolean {
 
 export function isCanceled({ metadata, spec }: Readonly<Rollout>): boolean {
   return spec.canceled === true || metadata.deletionTimestamp !== undefined
+}
+
+/** Such Rollouts of a namespace run one at a time. Otherwise a revert could restore the other one's failed values. */
+export function overlap({ spec: one }: Readonly<Rollout>, { spec: other }: Readonly<Rollout>): boolean {
+  if (one.project !== undefined && one.project === other.project) return true
+  const targets = new Set(one.targetDigests)
+  return other.targetDigests?.some((target) => targets.has(target)) === true
+}
+
+/** Creation times have whole seconds. The version of an unchanged object tells the rest. */
+export function byCreation({ metadata: one }: Readonly<Rollout>, { metadata: other }: Readonly<Rollout>): number {
+  const byTime = (one.creationTimestamp ?? '').localeCompare(other.creationTimestamp ?? '')
+  return byTime || Number(one.resourceVersion) - Number(other.resourceVersion)
 }
 
 /** The user that the controller impersonates. The server replaces it with the Rollout's creator. */

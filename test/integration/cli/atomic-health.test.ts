@@ -171,4 +171,13 @@ test('a value that is read only at startup is tested by restarting the readers o
   assert.not.throws(() => JSON.parse(working.stdout))
 })
 
+test('a corrected value reaches a reader that the wrong one has left in its backoff', async () => {
+  const environment = [{ name: 'WORD', configMapKeyRef: { name: 'repaired', key: 'word' } }]
+  const { content } = unit('repaired', `printenv WORD | grep -q good || exit 1; ${SLEEP}`).spec
+  const reader = unit('repaired', '', { environment, content: `${content}Restart=always\nRestartSec=600\n` })
+  await apply(1, '--wait --timeout 3s', config('repaired', { word: 'bad' }), reader)
+  const { stderr } = await apply(0, `${ATOMIC} --timeout 30s`, config('repaired', { word: 'good' }), reader)
+  assert.match(stderr, 'restarting unit/repaired.service')
+})
+
 test.run()

@@ -90,6 +90,19 @@ test('a good release is completed after the controllers have restarted, and a co
   assert.not.match(stderr, 'nothing reverts')
 })
 
+test('a second apply of the same object waits for the first, so both revert to the working value', async () => {
+  const release = (word: string) => [config('queued', { word }), pending(`queued-${word}`)]
+  await apply(0, '', config('queued', { word: 'good' }))
+  const first = startApply('--atomic', release('one'))
+  await first.waitForOutput(/queued-one.service created/)
+  const second = startApply('--atomic --timeout 1s', release('two'))
+  await second.waitForOutput(/waiting for rollout\/default\/apply-\w+, which changes the same objects/)
+  assert.is((await read('configmap/queued')).data.word, 'one')
+  await first.interrupt()
+  assert.match((await second.ended).stderr, 'the apply failed and was reverted')
+  assert.is((await read('configmap/queued')).data.word, 'good')
+})
+
 test('the command runs the apply itself if no controller accepts the Rollout', async () => {
   await apply(0, '', core('Namespace', 'alone'))
   await fleet.stopControllers()

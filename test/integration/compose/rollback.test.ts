@@ -222,4 +222,18 @@ test('a rollback does not succeed while a replaced container still runs', async 
   assert.not.match(output, 'is back at its previous apply')
 })
 
+test('"start" skips a task that a rollback has restored without running it', async () => {
+  const project = await createTenantProject(fleet, 'skipped')
+  pods.end((pod) => (isPodOf('skipped', 'migrate')(pod) ? 'Succeeded' : undefined))
+  for (const version of ['1', '2']) {
+    project.write({ migrate: { command: version, restart: 'no' } })
+    await project.apply(0)
+    await until(async () => (await project.flotilla('compose -p skipped ps -a')).stdout.includes('Exited (0)'), {
+      what: 'the task',
+    })
+  }
+  await compose(project, `rollback ${WAIT}`)
+  assert.match(await compose(project, 'start --wait --wait-timeout 5'), 'service migrate skipped')
+})
+
 test.run()

@@ -28,6 +28,11 @@ test("a project's Rollouts start oldest first, after the one that an earlier lea
   assert.equal(names(selectStarts([...queued, begun], new Set(), NOW_MS)), ['r12', 'r11'])
 })
 
+test('Rollouts with an object in common keep their order, also behind one that only waits', () => {
+  const queued = [['a'], ['a', 'b'], ['b'], ['c']].map((targetDigests, index) => rollout(index, { targetDigests }))
+  assert.equal(names(selectStarts(queued, new Set(), NOW_MS)), ['r0', 'r3'])
+})
+
 test('the limits hold back new Rollouts, but not one that has begun, is canceled or is overdue', () => {
   assert.is(
     selectStarts(

@@ -107,7 +107,7 @@ export class ProjectLock<Session extends ApiSession = ApiSession> {
         // The holder cannot renew while the server is unavailable.
         read: () => readLease().catch(restartExpiry),
         check: deleteIfExpired,
-        describe: (lease) => `waiting for ${describeHolder(lease)}`,
+        describe: (lease) => `waiting for ${describeHolder(lease)}${describeCancellation(lease)}`,
         onDeleted: () => undefined,
         timeoutMs: untilMs - performance.now(),
         onTimeout: (lease) => {
@@ -224,6 +224,12 @@ export class ProjectLock<Session extends ApiSession = ApiSession> {
     const problem = `this command has lost its lock on the project ${this.#namespace}, which another one may be changing`
     this.#lost.abort(new ProjectError(`${problem}; check "flotilla compose ps", and run it again`))
   }
+}
+
+/** The command of a Rollout may be long gone. */
+function describeCancellation({ spec }: Lease): string {
+  const [, namespace, name] = /^rollout\/([\w-]+)\/([\w.-]+) /.exec(spec?.holderIdentity ?? '') ?? []
+  return name === undefined ? '' : `; to cancel that, run: flotilla delete rollout/${name} -n ${namespace}`
 }
 
 /** Lets a user who waits for a command find it. */

@@ -20,7 +20,7 @@ import { readInstances } from '../workloads/instances.ts'
 import { checkHealth, explainFailure, type WaitOptions, type WaitTarget, waitUntilHealthy } from '../workloads/wait.ts'
 import { type Change, isWorkload } from './change.ts'
 import { beginWait, type Journal, restoreRecord, toRecord } from './journal.ts'
-import { describeOutdatedReaders, readsAtStart, restartOutdatedReaders } from './outdated-readers.ts'
+import { describeOutdatedReaders, listBrokenReaders, readsAtStart, restartOutdatedReaders } from './outdated-readers.ts'
 import { changesValues, findReaders, isConfiguration, type Reader } from './readers.ts'
 import { trackRegressions } from './regressions.ts'
 import { CONFIGURATION_DELAY_MS, rollBack } from './roll-back.ts'
@@ -175,7 +175,8 @@ async function rollOut(
   const needsRestarts = transaction.options.atomic && transaction.baseline.readers.some(readsAtStart)
   if (needsRestarts && progress.wait?.name !== 'health') {
     // The rollouts and Jobs of the apply finish first, so that no reader restarts twice, or before a migration.
-    await waitForApplied(transaction, await beginWait(transaction, 'readers'), CONFIGURATION_DELAY_MS)
+    const untilMs = await beginWait(transaction, 'readers')
+    await waitForApplied(transaction, untilMs, CONFIGURATION_DELAY_MS, listBrokenReaders(transaction))
     await restartOutdatedReaders(transaction)
   }
   await confirmHealth(transaction, await beginWait(transaction, 'health'), stablePeriodMs(transaction))
@@ -225,7 +226,12 @@ export async function confirmHealth(transaction: Transaction, untilMs: number, s
   await reportSuccess(transaction)
 }
 
-async function waitForApplied(transaction: Transaction, untilMs: number, stableMs: number): Promise<void> {
+async function waitForApplied(
+  transaction: Transaction,
+  untilMs: number,
+  stableMs: number,
+  skipped: ReadonlySet<string> = new Set(),
+): Promise<void> {
   const { baseline, applied, deletions } = transaction
   const deleted = new Set(deletions.map(formatReference))
   const remaining = baseline.healthy.filter((each) => !deleted.has(formatReference(each)))
@@ -233,7 +239,8 @@ async function waitForApplied(transaction: Transaction, untilMs: number, stableM
   const checks = hasWritten(transaction)
     ? { stableMs, findRegressions: baseline.regressions?.find }
     : { stableMs: transaction.minReadyMs ?? STABILITY_PERIOD_MS, countsUptime: true }
-  await waitForChanges(transaction, [...applied.values()].filter(isAwaited), remaining, { untilMs, ...checks })
+  const awaited = [...applied.values()].filter((change) => isAwaited(change) && !skipped.has(formatReference(change)))
+  await waitForChanges(transaction, awaited, remaining, { untilMs, ...checks })
 }
 
 async function waitForChanges(

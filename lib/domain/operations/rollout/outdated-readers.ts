@@ -16,21 +16,30 @@ export function readsAtStart({ readAtStart }: Reader): boolean {
   return readAtStart.length > 0
 }
 
+/** The names of the unchanged readers that were unhealthy before. Only their restart can bring them the new values. */
+export function listBrokenReaders({ baseline, changes }: Transaction): Set<string> {
+  const changed = new Set(changes.map(formatReference))
+  const unhealthy = new Set(baseline.unhealthy.map(formatReference))
+  const names = baseline.readers.filter(readsAtStart).map(formatReference)
+  return new Set(names.filter((name) => unhealthy.has(name) && !changed.has(name)))
+}
+
 /** Restarts one reader at a time, and rejects at the first that does not come back. */
 export async function restartOutdatedReaders(transaction: Transaction): Promise<void> {
   const { session, baseline, changes, timeoutMs } = transaction
   // Standard output is reserved for the applied objects.
   const out: ApiSession['out'] = { ...session.out, line: async (text) => session.out.note(text) }
-  const healthy = new Set(baseline.healthy.map(formatReference))
+  // An unhealthy reader that is not part of the apply must not fail it.
+  const awaited = new Set([...baseline.healthy, ...transaction.applied.values()].map(formatReference))
   // The apply may have paused a reader, or changed its references.
   const readers = await findReaders(session, changes)
   for (const reader of readers.filter(readsAtStart)) {
     const name = formatReference(reader)
-    if (!reader.isRestartable || !healthy.has(name)) continue
+    if (!reader.isRestartable || !awaited.has(name)) continue
     const instances = await readOutdatedInstances(session, [reader], baseline)
-    // Restarting an idle unit would repeat its task.
-    const isRunning = instances.some(({ isIdle }) => !isIdle)
-    if (!isRunning || !(await hasPermission(session, toRestartPermission(reader)))) continue
+    // Restarting an idle unit would repeat its task, unless that has failed.
+    const needsValues = instances.some(({ isIdle, isDown }) => !isIdle || isDown)
+    if (!needsValues || !(await hasPermission(session, toRestartPermission(reader)))) continue
     const sources = reader.readAtStart.join(', ')
     out.note(`restarting ${name}, because it reads ${sources} only when it starts`)
     if (await restartObject({ ...session, out }, reader, timeoutMs, READER_STABLE_MS)) continue
