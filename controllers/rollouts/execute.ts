@@ -15,11 +15,8 @@ import { describeFailure } from '../../lib/domain/operations/client/failure.ts'
 import { formatReference } from '../../lib/domain/operations/client/reference.ts'
 import type { ApiSession } from '../../lib/domain/operations/client/session.ts'
 import { runStoredDeployment } from '../../lib/domain/operations/compose/deploy.ts'
-import {
-  applyAndWait,
-  type Supervision,
-  TransactionFailure,
-} from '../../lib/domain/operations/rollout/apply-and-wait.ts'
+import { applyAndWait, type Supervision } from '../../lib/domain/operations/rollout/apply-and-wait.ts'
+import { TransactionFailure } from '../../lib/domain/operations/rollout/failure.ts'
 import { describeRemedy } from '../../lib/domain/operations/rollout/remedy.ts'
 import { createSealer, KEY_SECRET } from '../../lib/domain/rollouts/seal.ts'
 import {

@@ -4,7 +4,6 @@ import { ROLLOUT_FINALIZER } from '../../../crds/keys/workloads.ts'
 import type { Rollout } from '../../../crds/rollout/rollout.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { objectPath, ROLLOUTS } from '../../../lib/client/resources.ts'
-import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
 import { follow } from '../../../lib/domain/operations/client/follow.ts'
 import {
   callRoute,
@@ -13,6 +12,7 @@ import {
   type Route,
   readObject,
 } from '../../../lib/domain/operations/client/objects.ts'
+import { TransactionFailure } from '../../../lib/domain/operations/rollout/failure.ts'
 import { isFinalPhase, type LogPage } from '../../../lib/domain/rollouts/state.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import type { Session } from '../client/session.ts'
@@ -21,12 +21,13 @@ import { Termination } from '../terminal/io.ts'
 /** The controllers may be down, busy, or of an earlier release than the server. */
 const ACCEPT_TIMEOUT_MS = 5_000
 
-export class RolloutFailure extends CommandFailure {
+/** The server is responsible for the changes, so a transaction of the command does not revert them. */
+export class RolloutFailure extends TransactionFailure {
   /** The cause, if nothing was changed. */
   readonly rejection?: string | undefined
 
   constructor({ messages, rejection }: Pick<RolloutFailure, 'messages' | 'rejection'>) {
-    super(messages)
+    super(rejection === undefined ? 'Failed' : 'Rejected', messages)
     this.rejection = rejection
   }
 }

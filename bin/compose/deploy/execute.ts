@@ -4,10 +4,10 @@ import type { PinChanges } from '../../../crds/rollout/compose-plan.ts'
 import { ownedByNamespace } from '../../../lib/domain/compose/names.ts'
 import type { Manifest } from '../../../lib/domain/manifests/manifest-text.ts'
 import { isDryRun } from '../../../lib/domain/operations/apply/apply.ts'
-import { CommandFailure } from '../../../lib/domain/operations/client/command-failure.ts'
 import { claimProject, deployProject } from '../../../lib/domain/operations/compose/deploy.ts'
+import { ProjectError } from '../../../lib/domain/operations/compose/error.ts'
 import type { ProjectDeployment } from '../../../lib/domain/operations/compose/resolve.ts'
-import { DEFAULT_TIMEOUT_MS, TransactionFailure } from '../../../lib/domain/operations/rollout/apply-and-wait.ts'
+import { DEFAULT_TIMEOUT_MS } from '../../../lib/domain/operations/rollout/apply-and-wait.ts'
 import { RolloutFailure } from '../../cli/objects/follow-rollout.ts'
 import { type Handover, runAsRollout, warnOfLocalRun } from '../../cli/objects/run-rollout.ts'
 import { pullAhead } from '../images/pull-ahead.ts'
@@ -84,9 +84,8 @@ async function handOver(
   try {
     return await runAsRollout(session, request, interrupted)
   } catch (error) {
-    if (!(error instanceof RolloutFailure)) throw error
     // Unless the server has begun, a new namespace is still this transaction's to report and revert.
-    if (error.rejection !== undefined) throw new CommandFailure([error.rejection])
-    throw new TransactionFailure('Failed', error.messages)
+    if (error instanceof RolloutFailure && error.rejection) throw new ProjectError([{ formatted: error.rejection }])
+    throw error
   }
 }

@@ -15,9 +15,9 @@ import {
   runTransaction,
   type Supervision,
   stablePeriodMs,
-  TransactionFailure,
 } from '../rollout/apply-and-wait.ts'
 import { toDeletion } from '../rollout/deletions.ts'
+import { TransactionFailure } from '../rollout/failure.ts'
 import type { Listed } from '../rollout/references.ts'
 import { trackRegressions } from '../rollout/regressions.ts'
 import { hasWritten, type Transaction } from '../rollout/transaction.ts'

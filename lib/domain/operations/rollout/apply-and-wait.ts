@@ -19,6 +19,7 @@ import type { ApiSession } from '../client/session.ts'
 import { readInstances } from '../workloads/instances.ts'
 import { checkHealth, explainFailure, type WaitOptions, type WaitTarget, waitUntilHealthy } from '../workloads/wait.ts'
 import { type Change, isWorkload } from './change.ts'
+import { TransactionFailure } from './failure.ts'
 import { beginWait, type Journal, restoreRecord, toRecord } from './journal.ts'
 import { describeOutdatedReaders, listBrokenReaders, readsAtStart, restartOutdatedReaders } from './outdated-readers.ts'
 import { changesValues, findReaders, isConfiguration, type Reader } from './readers.ts'
@@ -49,16 +50,6 @@ export interface Work<Session extends ApiSession> extends Supervision {
   readonly revoked?: AbortSignal
   /** The next step after a failure that is not reverted. */
   readonly remedy: string
-}
-
-/** Its messages say which changes remain. `Outdated` means that nothing was changed, and that a new plan may succeed. */
-export class TransactionFailure extends CommandFailure {
-  readonly outcome: 'Rejected' | 'Outdated' | 'Failed' | 'Reverted' | 'RevertFailed'
-
-  constructor(outcome: TransactionFailure['outcome'], messages: readonly string[]) {
-    super(messages)
-    this.outcome = outcome
-  }
 }
 
 /** Each step starts once the objects of the earlier ones are healthy. */

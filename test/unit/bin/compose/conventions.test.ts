@@ -5,10 +5,11 @@ import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 
 const DIRECTORY = join(import.meta.dirname, '../../../../bin/compose')
+const EXECUTOR = join(import.meta.dirname, '../../../../lib/domain/operations/compose')
 
-function findFiles(pattern: RegExp): string[] {
-  const files = readdirSync(DIRECTORY, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))
-  return files.filter((file) => pattern.test(readFileSync(join(DIRECTORY, file), 'utf8')))
+function findFiles(pattern: RegExp, directory = DIRECTORY): string[] {
+  const files = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))
+  return files.filter((file) => pattern.test(readFileSync(join(directory, file), 'utf8')))
 }
 
 test('only report.ts prints', () => {
@@ -19,7 +20,8 @@ test('only report.ts prints', () => {
 
 test('every failure is a ProjectError, except for the usage errors that Commander prints', () => {
   assert.equal(findFiles(/throw new (?!ProjectError\b|InvalidArgumentError\b)|setExitCode|process\.exit/), [])
-  assert.equal(findFiles(/class \w+ extends \w*(Error|Failure)\b/), ['error.ts'])
+  const errorClass = /class \w+ extends \w*(Error|Failure)\b/
+  assert.equal([findFiles(errorClass), findFiles(errorClass, EXECUTOR)], [[], ['error.ts']])
 })
 
 test.run()
