@@ -15,7 +15,10 @@ const HOUR_MS = 3_600_000
 const WEEK_MS = 7 * 24 * HOUR_MS
 /** Maximum number of user action Events. The oldest are deleted first. */
 const MAX_USER_EVENTS = 10_000
-const EXPIRE_EVERY_MS = 2_000
+/** Each pass visits all Events. */
+const MIN_PAUSE_MS = 2_000
+/** The wall clock may be set forward. */
+const MAX_PAUSE_MS = 60_000
 
 export function runEventExpiry(
   registry: Registry,
@@ -23,26 +26,14 @@ export function runEventExpiry(
   signal: AbortSignal,
   clock: Clock = systemClock,
 ): Promise<void> {
-  const { feed } = registry
-  let checkedRevision = -1n
-  let dueMs: number | undefined
-  /** While no Event changes, none is visited until the first one expires. */
-  const isDue = (nowMs: number): boolean => {
-    if (feed.cache(Event).since(checkedRevision)?.length !== 0) return true
-    dueMs ??= firstExpiryMs(registry, nowMs)
-    return nowMs >= dueMs
-  }
   const reconcile = async (): Promise<Result> => {
-    const needsPass = isDue(clock.now().getTime())
-    checkedRevision = feed.revision
-    if (needsPass) {
-      dueMs = 0 // until the pass has succeeded
-      await expireEvents(registry, clock.now())
-      dueMs = undefined
-    }
-    return { requeueAfterMs: EXPIRE_EVERY_MS }
+    await expireEvents(registry, clock.now())
+    const nowMs = clock.now().getTime()
+    const untilDueMs = firstExpiryMs(registry, nowMs) - nowMs
+    return { requeueAfterMs: Math.max(MIN_PAUSE_MS, Math.min(MAX_PAUSE_MS, untilDueMs)) }
   }
-  return runReconciler({ name: 'event-expiry', log, clock, reconcile }, signal)
+  const watch = registry.feed.cache(Event)
+  return runReconciler({ name: 'event-expiry', log, clock, watch, debounceMs: MIN_PAUSE_MS, reconcile }, signal)
 }
 
 interface Retention {

@@ -9,9 +9,11 @@ import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Namespace, Pod, ServiceAccount } from '../../crds/index.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind/kind.ts'
 import { NODE_LEASES } from '../../crds/kubernetes/lease.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { SETTINGS_NAMESPACE } from '../../lib/domain/access/fleet-settings.ts'
 import { batches } from '../../lib/util/batches.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import type { Change } from './changes.ts'
 import { markVolumesInUse } from './claims-in-use.ts'
 import { isDeleting } from './deletion.ts'
 import { type Entry, objectOf } from './entry.ts'
@@ -70,11 +72,25 @@ const ACCOUNT = ServiceAccount as Kind
 
 /** Two loops, so that neither a failure nor a long deletion delays the ServiceAccount of a new namespace. */
 export async function runNamespaceController(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
-  const run = (name: string, pass: (registry: Registry) => Promise<void>): Promise<void> => {
-    const reconcile = () => pass(registry).then(() => ({ requeueAfterMs: RESYNC_MS }))
-    return runReconciler({ name, log, watch: registry.feed.cache(Namespace), reconcile }, signal)
+  const watch = registry.feed.cache(Namespace)
+  const onAccountChange = (trigger: () => void): void => {
+    const deliver = ({ key }: Change): void => {
+      if (key.endsWith('/default')) trigger()
+    }
+    registry.feed.cache(ACCOUNT).watchers.add({ deliver }, undefined)
   }
-  await Promise.all([run('service-account', ensureDefaultServiceAccounts), run('namespace', emptyDeletedNamespaces)])
+  const ensureAccounts = () => ensureDefaultServiceAccounts(registry).then(() => DONE)
+  const emptyDeleted = async (): Promise<Result> => {
+    await emptyDeletedNamespaces(registry)
+    return [...watch.entries.from('')].some(isDeleting) ? { requeueAfterMs: RESYNC_MS } : DONE
+  }
+  await Promise.all([
+    runReconciler(
+      { name: 'service-account', log, watch, subscribe: onAccountChange, reconcile: ensureAccounts },
+      signal,
+    ),
+    runReconciler({ name: 'namespace', log, watch, reconcile: emptyDeleted }, signal),
+  ])
 }
 
 /** Pods without a serviceAccountName use the `default` ServiceAccount. */
@@ -201,7 +217,7 @@ function conditions(namespace: ApiObject, left: Remaining, failures: readonly st
 
 type ConditionText = readonly [type: string, status: 'True' | 'False', reason: string, message: string]
 
-const DONE: Readonly<Record<'discovery' | 'parsing' | 'content' | 'remaining' | 'finalizers', ConditionText>> = {
+const COMPLETED: Readonly<Record<'discovery' | 'parsing' | 'content' | 'remaining' | 'finalizers', ConditionText>> = {
   discovery: [
     'NamespaceDeletionDiscoveryFailure',
     'False',
@@ -235,25 +251,25 @@ function conditionTexts({ resources, finalizers }: Remaining, failures: readonly
   const holding = `Some content in the namespace has finalizers remaining: ${formatCounts(finalizers, 'in')}`
   return [
     // These two cannot fail here, but clients expect all five conditions.
-    DONE.discovery,
-    DONE.parsing,
-    failures.length === 0 ? DONE.content : deletionFailedCondition(failures),
+    COMPLETED.discovery,
+    COMPLETED.parsing,
+    failures.length === 0 ? COMPLETED.content : deletionFailedCondition(failures),
     resources.size === 0
-      ? DONE.remaining
+      ? COMPLETED.remaining
       : [
-          DONE.remaining[0],
+          COMPLETED.remaining[0],
           'True',
           'SomeResourcesRemain',
           `Some resources are remaining: ${formatCounts(resources, 'has')}`,
         ],
-    finalizers.size === 0 ? DONE.finalizers : [DONE.finalizers[0], 'True', 'SomeFinalizersRemain', holding],
+    finalizers.size === 0 ? COMPLETED.finalizers : [COMPLETED.finalizers[0], 'True', 'SomeFinalizersRemain', holding],
   ]
 }
 
 function deletionFailedCondition(failures: readonly string[]): ConditionText {
   const list = failures.slice(0, MAX_FAILURES).join(', ')
   const message = `Failed to delete all resource types, ${failures.length} remaining: ${list}`
-  return [DONE.content[0], 'True', 'ContentDeletionFailed', message]
+  return [COMPLETED.content[0], 'True', 'ContentDeletionFailed', message]
 }
 
 function formatCounts(counts: ReadonlyMap<string, number>, word: string): string {

@@ -37,7 +37,6 @@ export const LOG_BOUNDS: LogBounds = {
 }
 
 const SWEEP_EVERY_MS = 500
-const CLEANUP_INTERVAL_MS = 1_000
 const MAX_DUE = 2_000
 const MAX_PER_TRANSACTION = 100
 
@@ -52,40 +51,54 @@ export function startMaintenance(
   log: Logger,
   bounds: LogBounds,
 ): Maintenance {
-  const expiring = setInterval(() => expireDue(replica, writer), SWEEP_EVERY_MS)
+  let timer: NodeJS.Timeout | undefined
+  let isClosed = false
   let runningCleanup: Promise<void> | undefined
   let trimmedAt: string | undefined
+  const readPosition = (): string => `${replica.head.index}/${replica.checkpoint.index}`
   const cleanUp = async () => {
     if (isBehind(replica, bounds)) await checkpoint(store, replica)
     // Trimming reads the store, and finds nothing new until one of these has advanced.
-    const position = `${replica.head.index}/${replica.checkpoint.index}`
+    const position = readPosition()
     if (position === trimmedAt) return
     await trimLog(store, replica, bounds)
     trimmedAt = position
   }
-  const cleanupTimer = setInterval(() => {
-    runningCleanup ??= cleanUp()
-      .catch((error: unknown) => log.warn({ err: error }, 'failed to checkpoint the etcd v2 nodes'))
-      .finally(() => {
-        runningCleanup = undefined
-      })
-  }, CLEANUP_INTERVAL_MS)
+  const hasCleanup = (): boolean => isBehind(replica, bounds) || readPosition() !== trimmedAt
+  const sweep = (): void => {
+    timer = undefined
+    expireDue(replica, writer, schedule)
+    if (hasCleanup())
+      runningCleanup ??= cleanUp()
+        .catch((error: unknown) => log.warn({ err: error }, 'failed to checkpoint the etcd v2 nodes'))
+        .finally(() => {
+          runningCleanup = undefined
+        })
+    if (replica.expiries.size > 0 || runningCleanup !== undefined) schedule()
+  }
+  /** No timer runs while nothing changes and no key has a TTL. */
+  const schedule = (): void => {
+    if (!isClosed) timer ??= setTimeout(sweep, SWEEP_EVERY_MS)
+  }
+  replica.onChange = schedule
+  schedule()
   return {
     close: async () => {
-      clearInterval(expiring)
-      clearInterval(cleanupTimer)
+      isClosed = true
+      clearTimeout(timer)
       await runningCleanup
     },
   }
 }
 
-function expireDue({ expiries, tree }: Replica, writer: Writer): void {
+function expireDue({ expiries, tree }: Replica, writer: Writer, onRequeued: () => void): void {
   const dueBy = Date.now()
   for (const { atMs, key } of expiries.takeDue(dueBy, MAX_DUE)) {
     if (tree.get(key)?.expires !== atMs) continue
-    const requeue = () => expiries.push(atMs, key)
     writer.submit({ do: 'expire', key, dueBy }, (answer) => {
-      if (!answer.ok && answer.failure.code === 300) requeue()
+      if (answer.ok || answer.failure.code !== 300) return
+      expiries.push(atMs, key)
+      onRequeued()
     })
   }
   if (expiries.size > 2 * tree.size + 1_000) expiries.sweep(({ atMs, key }) => tree.get(key)?.expires === atMs)

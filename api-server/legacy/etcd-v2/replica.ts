@@ -48,6 +48,8 @@ export class Replica {
   #applied: Revision = 0n
   /** Called after changes have been applied to the tree. */
   onApplied: ((entries: readonly Entry[] | 'everything') => void) | undefined
+  /** Likewise, for the background work. */
+  onChange: (() => void) | undefined
   /** Watch events received during a local commit. They most likely belong to that commit. */
   #bufferedEvents: (readonly Event[])[] | undefined
 
@@ -102,6 +104,7 @@ export class Replica {
     this.checkpoint = loaded.checkpoint
     this.hub.endAll()
     this.#waits.reached(this.#indexRevision)
+    this.onChange?.()
     this.onApplied?.('everything')
   }
 
@@ -145,6 +148,7 @@ export class Replica {
     for (const [at, entry] of entries.entries()) this.#applyEvent(entry, fresh.slice(0, at))
     this.#putAll(puts, head.index)
     this.#waits.reached(revision)
+    this.onChange?.()
     this.onApplied?.(entries)
   }
 

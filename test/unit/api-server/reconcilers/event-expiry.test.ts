@@ -10,38 +10,41 @@ import { withRegistry } from '../registry/with-registry.ts'
 
 const test = suite('Event expiry')
 
-test('unchanged Events are not visited until the first one expires', () =>
+test('a pass runs after a change and when an Event expires, and otherwise once a minute', () =>
   withRegistry(async ({ registry }) => {
-    let [aheadMs, rounds, scans] = [0, 0, 0]
+    let aheadMs = 0
+    const timers = new Set<{ readonly delayMs: number; readonly fire: () => void }>()
     const clock: Clock = {
       ...systemClock,
       now: () => new Date(Date.now() + aheadMs),
-      timer: (_, fn) => {
-        rounds++
-        return systemClock.timer(1, fn)
+      timer: (delayMs, fire) => {
+        const timer = { delayMs, fire }
+        timers.add(timer)
+        return () => void timers.delete(timer)
       },
     }
-    const afterRounds = (count: number) => {
-      const last = rounds + count
-      return until(() => rounds >= last, { what: `${count} more rounds` })
+    const waitForTimer = (seconds: number) =>
+      until(() => [...timers].find(({ delayMs }) => Math.abs(delayMs - seconds * 1_000) < seconds * 400), {
+        what: `a pass is due in about ${seconds} s`,
+      })
+    const fireTimer = async (seconds: number) => {
+      const timer = await waitForTimer(seconds)
+      timers.delete(timer)
+      timer.fire()
     }
     const { entries } = registry.feed.cache(Event)
-    const from = entries.from.bind(entries)
-    entries.from = (...range) => {
-      scans++
-      return from(...range)
-    }
     const stop = new AbortController()
     const running = runEventExpiry(registry, pino({ level: 'silent' }), stop.signal, clock)
     try {
-      await afterRounds(3)
+      await waitForTimer(60)
       const metadata = { name: 'started', namespace: 'default' }
       await registry.create(Event as Kind, 'default', { apiVersion: 'v1', kind: 'Event', metadata, involvedObject: {} })
-      await afterRounds(3)
-      scans = 0
-      await afterRounds(3)
-      assert.equal([scans, entries.size], [0, 1])
+      aheadMs = 3_570_000
+      await fireTimer(2)
+      await waitForTimer(30)
+      assert.is(entries.size, 1)
       aheadMs = 3_700_000
+      await fireTimer(30)
       await until(() => entries.size === 0, { what: 'the Event has expired' })
     } finally {
       stop.abort()
