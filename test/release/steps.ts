@@ -7,7 +7,16 @@ import { GATE_PATHS } from './gate.ts'
 export const TIERS = ['release', 'nightly'] as const
 export type Tier = (typeof TIERS)[number]
 
-export const SUITES = ['extended', 'faults', 'vm', 'soak', 'conformance', 'compatibility', 'simulation'] as const
+export const SUITES = [
+  'extended',
+  'faults',
+  'vm',
+  'soak',
+  'conformance',
+  'compatibility',
+  'simulation',
+  'bench',
+] as const
 export type Suite = (typeof SUITES)[number]
 
 /** What a step occupies: a few processes, a fleet of isolated machines, the cache of VM images, or the whole host. */
@@ -72,6 +81,7 @@ interface Program extends Pick<Step, 'suite' | 'name' | 'footprint'> {
 
 const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
   release: [
+    { suite: 'bench', name: 'bench-against-release', command: ['test/bench/gate.ts'], footprint: 'host', minutes: 16 },
     {
       suite: 'soak',
       name: 'soak-operations',

@@ -32,6 +32,14 @@ export function compareBuilds(pairs: readonly RoundPair[], baselineName: string)
   return [...marked, ...values.figures()]
 }
 
+/** Measures again only after a loss, and returns the figures that have lost both times. */
+export async function findConfirmedLosses(measure: () => Promise<readonly Figure[]>): Promise<Figure[]> {
+  const findLosses = async () => (await measure()).filter(({ lossPercent }) => lossPercent !== undefined)
+  const first = await findLosses()
+  if (first.length === 0) return []
+  return (await findLosses()).filter(({ what }) => first.some((loss) => loss.what === what))
+}
+
 function isOwnMeasurement({ who, unit }: Figure): boolean {
   return /^(flotilla|server|controllers|agent|here)\b/i.test(who) && unit !== '×'
 }

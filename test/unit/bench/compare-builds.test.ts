@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { compareBuilds } from '../../bench/harness/compare-builds.ts'
+import { compareBuilds, findConfirmedLosses } from '../../bench/harness/compare-builds.ts'
 import { type Unit, verdict } from '../../bench/harness/figure.ts'
 
 const test = suite('comparing two builds')
@@ -31,6 +31,18 @@ test('a gain, an unchanged zero and one disturbed round are not losses', () => {
 test('peers and the ratios to them are not compared', () => {
   assert.equal(compare('kube-apiserver', '/s', [1, 100]), [])
   assert.equal(compare('flotilla ÷ kube-apiserver', '×', [3, 1]), [])
+})
+
+test('only a loss that a second run shows again is confirmed', async () => {
+  const confirm = async (...runs: [who: string, now: number][]) => {
+    const pending = runs.map(([who, now]) => compare(who, 'ms', [now, 100]))
+    const losses = await findConfirmedLosses(async () => pending.shift() ?? Promise.reject(new Error('a third run')))
+    return losses.map(({ lossPercent }) => lossPercent)
+  }
+  assert.equal(await confirm(['agent', 110]), [])
+  assert.equal(await confirm(['agent', 130], ['agent', 110]), [])
+  assert.equal(await confirm(['agent', 130], ['server', 130]), [])
+  assert.equal(await confirm(['agent', 130], ['agent', 120]), [20])
 })
 
 test.run()
