@@ -1,8 +1,5 @@
 #!/usr/bin/env node
-/** Entry point of the `flotilla` command. */
-import { findBundle } from './precompiled/bundles.ts'
-import { runBundle } from './precompiled/load.ts'
+/** Entry point of the `flotilla` command. It runs bin/main.ts from the modules that the build has put next to it. */
+import { runProgram } from './loader/run.ts'
 
-const bundle = findBundle(process.argv.slice(2))
-if (bundle === undefined) await import('./main.ts')
-else runBundle(import.meta.dirname, bundle)
+runProgram(import.meta.dirname)

@@ -1,5 +1,6 @@
 /** Runs any command or daemon. */
 import { failWith } from './cli/terminal/failure.ts'
+import { processIo } from './cli/terminal/io.ts'
 import { isDaemon, tuneV8 } from './daemons/tuning.ts'
 import { createProgram } from './program.ts'
 
@@ -7,7 +8,7 @@ const EXIT_GRACE_MS = 5_000
 
 let command = ''
 
-createProgram()
+createProgram(processIo, process.argv.slice(2))
   .hook('preAction', (_program, action) => {
     command = action.name()
     tuneV8(command)

@@ -1,4 +1,4 @@
-/** Defines every command. Implementations are imported only when they run, to keep startup fast. */
+/** Defines the commands. */
 
 import type { Command } from 'commander'
 import packageFile from '../package.json' with { type: 'json' }
@@ -35,52 +35,75 @@ import { addMachineSetupCommands } from './install/remote/commands.ts'
 import { addOsCommands } from './os/commands.ts'
 import { addUpdateHostCommands } from './os/host/commands.ts'
 import { addAutoUpdatesCommand, checkProduction } from './production/commands.ts'
-import { createRootCommand } from './root-command.ts'
+import { type AddCommands, createRootCommand } from './root-command.ts'
 import { addUpCommands } from './up/commands.ts'
 
 export { showAllCommands } from './cli/terminal/help.ts'
 
-export function createProgram(io: Io = processIo): Command {
-  return createRootCommand(io, addAllCommands)
+/** Each defines one or more commands, and loads their options. The most frequently started come first. */
+const DEFINITIONS: readonly AddCommands[] = [
+  (program) => addDaemonCommands(program),
+  (program, io) => addGet(program, io),
+  (program, io) => addWatch(program, io),
+  (program, io) => addApply(program, io),
+  (program, io) => addDelete(program, io),
+  (program, io) => addStatusCommand(program, io, checkProduction),
+  (program, io) => addUnitCommands(program, io),
+  (program, io) => addVolumeCommands(program, io),
+  (program, io) => addComposeCommands(program, io),
+  (program, io) => addHistoryCommands(program, io),
+  (program, io) => addSetCommands(program, io),
+  (program) => addUpCommands(program),
+  (program, io) => addOneshotCommands(program, io),
+  (program, io) => addConsoleCommand(program, io),
+  (program, io) => addInstallCommands(program, io),
+  (program, io) => addJoinCommand(program, io),
+  (program, io) => addBootstrapCommand(program, io),
+  (program, io) => addIngressCommands(program, io),
+  (program, io) => addNetworkCommands(program, io),
+  (program, io) => addMachineCommands(program, io),
+  addMachineGroup,
+  (program, io) => addUpdateHostCommands(addUpdateCommands(program, io), io),
+  (program, io) => addUpgradeCommands(program, io, takeBackup),
+  (program, io) => addImageCommands(program, io),
+  (program, io) => addOsCommands(program, io),
+  (program, io) => addAccessCommands(program, io),
+  (program, io) => addCloudConfigCommands(program, io),
+  (program, io) => addCaCommands(program, io),
+  (program, io) => addEtcdV2Commands(program, io),
+  (program, io) => addStoreCommands(program, io),
+  (program, io) => addNotifyCommands(program, io),
+  addCommandsAboutProgram,
+]
+
+const OPTIONS_BEFORE_VERB = ['--kubeconfig', '--data-dir', '--namespace', '-n']
+
+/** With the words of a command line, the program has only the definitions up to that of its verb. */
+export function createProgram(io: Io = processIo, words: readonly string[] = []): Command {
+  const verb = findVerb(words)
+  return createRootCommand(io, (program) => {
+    for (const addCommands of DEFINITIONS) {
+      addCommands(program, io)
+      if (program.commands.some((command) => [command.name(), ...command.aliases()].includes(verb))) return
+    }
+  })
 }
 
-function addAllCommands(program: Command, io: Io): void {
-  addUpCommands(program)
-  addDaemonCommands(program)
-  addOneshotCommands(program, io)
-  addConsoleCommand(program, io)
-  addInstallCommands(program, io)
-  addJoinCommand(program, io)
-  addBootstrapCommand(program, io)
-  addApply(program, io)
-  addGet(program, io)
-  addDelete(program, io)
-  addWatch(program, io)
-  addComposeCommands(program, io)
-  addHistoryCommands(program, io)
-  addSetCommands(program, io)
-  addStatusCommand(program, io, checkProduction)
-  addUnitCommands(program, io)
-  addIngressCommands(program, io)
-  addNetworkCommands(program, io)
-  addMachineCommands(program, io)
+function findVerb([first = '', ...rest]: readonly string[]): string {
+  if (OPTIONS_BEFORE_VERB.includes(first)) return findVerb(rest.slice(1))
+  return OPTIONS_BEFORE_VERB.some((option) => first.startsWith(`${option}=`)) ? findVerb(rest) : first
+}
+
+function addMachineGroup(program: Command, io: Io): void {
   const machine = program.command('machine').description('create a fleet, and add, list and remove its machines')
   addMachineSetupCommands(machine, io)
   addMachineListCommand(machine, io)
   addAutoUpdatesCommand(machine, io)
   addMachineRemoveCommand(machine, io)
-  const update = addUpdateCommands(program, io)
-  addUpdateHostCommands(update, io)
-  addUpgradeCommands(program, io, takeBackup)
-  addImageCommands(program, io)
-  addOsCommands(program, io)
-  addAccessCommands(program, io)
-  addCloudConfigCommands(program, io)
-  addCaCommands(program, io)
-  addEtcdV2Commands(program, io)
-  addStoreCommands(program, io)
-  addVolumeCommands(program, io)
-  addNotifyCommands(program, io)
+}
+
+/** Help and completion need all other commands. */
+function addCommandsAboutProgram(program: Command, io: Io): void {
   addCompletion(program, io)
   addVersionCommand(program, io, packageFile.version)
   addHelp(program)

@@ -13,14 +13,14 @@ import { configuredLeaseMs } from './daemons/flags.ts'
 
 export type AddCommands = (program: Command, io: Io) => void
 
-export function createRootCommand(io: Io, ...definitions: readonly AddCommands[]): Command {
+export function createRootCommand(io: Io, addCommands: AddCommands): Command {
   const program = acceptBeforeVerb(new Command('flotilla'))
     .description('Runs systemd units and pods across a fleet of Linux machines, through the Kubernetes API.')
     .version(packageFile.version)
     .enablePositionalOptions()
     .hook('preAction', (_, command) => configureTimeouts(configuredLeaseMs(command.opts(), process.env)))
     .showHelpAfterError('(add --help for usage)')
-  for (const addCommands of definitions) addCommands(program, io)
+  addCommands(program, io)
   addVerbAliases(program)
   addEquivalents(program)
   protectArguments(program)

@@ -1,4 +1,5 @@
 /** The V8 settings of each kind of process; see docs/design/memory.md. */
+import { subscribe } from 'node:diagnostics_channel'
 import { limitHeapGrowth } from './heap.ts'
 import { watchRequestLoad } from './request-load.ts'
 import { setDefaultFlag } from './v8-flags.ts'
@@ -16,9 +17,13 @@ export function isDaemon(command: string): command is Daemon {
 }
 
 export function tuneV8(command: string): void {
+  if (!isDaemon(command)) {
+    // As late as possible, because V8 rejects all precompiled code once a flag has changed.
+    subscribe('undici:client:beforeConnect', () => setImmediate(skipWasmOptimization))
+    return
+  }
   if (command !== 'dns' && process.features.cached_builtins) preloadBuiltins()
   skipWasmOptimization()
-  if (!isDaemon(command)) return
   const servesApi = command === 'up' || command === 'server'
   const isSustained = servesApi ? watchRequestLoad() : () => false
   const onAdjust = (): void => setOptimizationThreshold(isSustained())
@@ -39,7 +44,7 @@ function preloadBuiltins(): void {
  * Keeps the client's HTTP parser, which is WebAssembly, on the baseline compiler. Optimizing it takes a third of a short
  * command's CPU time, and the C library keeps much of the memory.
  */
-export function skipWasmOptimization(): void {
+function skipWasmOptimization(): void {
   setDefaultFlag('wasm-dynamic-tiering', false)
   setDefaultFlag('wasm-tier-up', false)
 }

@@ -1,5 +1,5 @@
 /**
- * Bundles the CLI into dist/: one entry point, with lazily loaded modules in separate chunks.
+ * Builds the program into dist/: the loader, and one file with all modules.
  *
  * The bundle runs without node_modules. Isolated machines see only dist/ (mounted at /opt/flotilla), so it must contain
  * everything that an agent needs. lmdb's native addon, which only the API server uses, is stored in prebuilds/ next to
@@ -11,6 +11,7 @@ import {
   existsSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
   symlinkSync,
@@ -20,33 +21,29 @@ import {
 import { basename, join, resolve } from 'node:path'
 import { build } from 'esbuild'
 import { buildPage } from '../console/build.mjs'
-import { buildPrecompiled } from './build-precompiled.mjs'
-import { omitUnused } from './omit-unused.mjs'
+import { linkProgram, PROGRAMS } from './modules/link.mjs'
 
 const root = resolve(import.meta.dirname, '../..')
-const entry = join(root, 'bin/flotilla.ts')
 const out = join(root, 'dist')
 const startMs = performance.now()
 const startedAt = new Date()
 
-/** CommonJS packages call require(), which an ES module does not have. */
-const REQUIRE = `import { createRequire as flotillaCreateRequire } from 'node:module';
-const require = flotillaCreateRequire(import.meta.url);`
-
-/** Optional dependencies that are not installed: dbus-next's X11 client, and a native helper of lmdb's encoder. */
-const EXTERNAL = ['x11', 'msgpackr-extract']
+/** The files in dist/ that Node.js runs. */
+const SCRIPTS = ['bin/flotilla.ts', 'bin/loader/snapshot.ts', 'bin/loader/write-code-caches.ts', ...PROGRAMS]
+const MODULES = 'modules.js'
 
 /** The license notices that must be distributed with the bundled packages. */
 const LICENCES = 'packages.LEGAL.txt'
 
-function bannerOf(source) {
-  // esbuild keeps the entry point's shebang and puts the banner after it.
-  return source.startsWith('#!') ? REQUIRE : `#!/usr/bin/env node\n${REQUIRE}`
-}
-
-/** Chunk names contain a hash, so a build does not overwrite the chunks of earlier builds. */
 function removeStale(written) {
-  const kept = new Set([...written.map((path) => basename(path)), 'package.json', LICENCES, 'package', 'console'])
+  const kept = new Set([
+    ...written.map((path) => basename(path)),
+    MODULES,
+    'package.json',
+    LICENCES,
+    'package',
+    'console',
+  ])
   for (const name of readdirSync(out)) if (!kept.has(name)) rmSync(join(out, name), { recursive: true })
 }
 
@@ -80,40 +77,39 @@ function licencesOf(inputs) {
   return directories.map((directory) => [`== ${nameOf(directory)}`, ...textsIn(directory), ''].join('\n\n')).join('')
 }
 
-const common = {
-  absWorkingDir: root,
-  outdir: out,
-  bundle: true,
-  platform: 'node',
-  target: 'node20',
-  // Prefers ES module builds: a dynamic import() of a CommonJS package exposes only its default export.
-  mainFields: ['module', 'main'],
-  external: EXTERNAL,
-  plugins: [omitUnused],
-  // Cuts the size to a third and speeds up startup. Identifiers are kept for readable stack traces.
-  minifyWhitespace: true,
-  minifySyntax: true,
-  metafile: true,
-  logLevel: 'warning',
+function exitWith(error) {
+  // esbuild has printed its own errors.
+  if (error.errors === undefined) console.error(`error: ${error.message}`)
+  process.exit(1)
 }
-const { metafile } = await build({
-  ...common,
-  entryPoints: [entry],
-  splitting: true,
-  format: 'esm',
-  chunkNames: '[name]-[hash]',
-  banner: { js: bannerOf(readFileSync(entry, 'utf8')) },
-  sourcemap: 'linked',
-  sourcesContent: false,
-  legalComments: 'linked',
-}).catch(() => process.exit(1)) // esbuild has printed the errors
-const page = await buildPage(root, out).catch(() => process.exit(1))
-const precompiled = await buildPrecompiled(common).catch(() => process.exit(1))
-const written = [metafile, ...precompiled].flatMap(({ outputs }) => Object.keys(outputs))
-// An isolated machine has only dist/, so no other package.json declares these files as ES modules.
-writeFileSync(join(out, 'package.json'), '{"type":"module"}\n')
-writeFileSync(join(out, LICENCES), licencesOf([metafile, page].flatMap(({ inputs }) => Object.keys(inputs))))
-removeStale(written)
+
+const [program, page, { metafile }] = await Promise.all([
+  linkProgram(root),
+  buildPage(root, out),
+  build({
+    absWorkingDir: root,
+    entryPoints: SCRIPTS,
+    entryNames: '[name]',
+    outdir: out,
+    bundle: true,
+    platform: 'node',
+    target: 'node20',
+    // Starting the loader of ES modules would slow down every command.
+    format: 'cjs',
+    define: { 'import.meta.dirname': '__dirname', 'import.meta.filename': '__filename' },
+    logOverride: { 'empty-import-meta': 'error' },
+    metafile: true,
+    logLevel: 'warning',
+  }),
+]).catch(exitWith)
+// Running processes keep reading the earlier file.
+writeFileSync(join(out, `${MODULES}.new`), program.text)
+renameSync(join(out, `${MODULES}.new`), join(out, MODULES))
+// Overrides the project's package.json, which declares ES modules.
+writeFileSync(join(out, 'package.json'), '{"type":"commonjs"}\n')
+const licences = licencesOf([...program.inputs, ...Object.keys(page.inputs)])
+writeFileSync(join(out, LICENCES), [licences, ...program.notices].join('\n'))
+removeStale(Object.keys(metafile.outputs))
 for (const owner of ['install', 'os'])
   cpSync(join(root, 'bin', owner, 'files'), join(out, 'files', owner), { recursive: true })
 // With dist/ on the PATH, the command has its usual name.
@@ -124,7 +120,6 @@ execFileSync(process.execPath, [join(out, 'write-code-caches.js')], { stdio: 'in
 // Backdated to the start of the build, so that a source file saved during the build triggers a rebuild.
 utimesSync(join(out, 'flotilla.js'), startedAt, startedAt)
 
-const scripts = written.filter((path) => path.endsWith('.js'))
-const kilobytes = scripts.reduce((sum, path) => sum + statSync(join(root, path)).size, 0) / 1024
+const kilobytes = statSync(join(out, MODULES)).size / 1024
 const seconds = (performance.now() - startMs) / 1000
-console.error(`built dist/: ${scripts.length} files, ${kilobytes.toFixed(0)} KB, ${seconds.toFixed(2)} s`)
+console.error(`built dist/: ${kilobytes.toFixed(0)} KB, ${seconds.toFixed(2)} s`)

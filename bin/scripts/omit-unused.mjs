@@ -22,6 +22,8 @@ const REPLACED = [
   // Only kubeconfig handling is used, not the generated REST client and its models.
   [/client-node\/dist\/index\.js$/, `export * from './config.js'; export * from './gen/http/http.js'`],
   [/client-node\/dist\/gen\/index\.js$/, `export * from './configuration.js'; export * from './servers.js'`],
+  // Messages are in English, which zod imports directly.
+  [/zod\/v4\/locales\/index\.js$/, 'export {}'],
   // Only the wire layer is used, not the proxies and their XML parser.
   [/dbus-next\/index\.js$/, DBUS_EXPORTS],
   // The default metrics, which load OpenTelemetry, are not used.
@@ -60,11 +62,27 @@ function omitBuiltinUndici({ onResolve, onLoad }) {
   onLoad({ namespace, filter: /^http$/ }, () => ({ contents: `module.exports = require('node:http')` }))
 }
 
+/** undici's HTTP/2 client would load node:http2. */
+function deferUndiciHttp2({ onResolve, onLoad }) {
+  const namespace = 'deferred'
+  const path = './client-h2.js'
+  onResolve({ filter: /^\.\/client-h2\.js$/, namespace: 'file' }, ({ resolveDir }) => ({
+    namespace,
+    path,
+    pluginData: { resolveDir },
+  }))
+  onLoad({ namespace, filter: /./ }, ({ pluginData }) => ({
+    contents: `module.exports = (...args) => require('${path}')(...args)`,
+    ...pluginData,
+  }))
+}
+
 export const omitUnused = {
   name: 'omit unused',
   setup: (build) => {
     for (const [filter, contents] of REPLACED) build.onLoad({ filter }, () => ({ contents }))
     omitUndiciExtras(build)
     omitBuiltinUndici(build)
+    deferUndiciHttp2(build)
   },
 }

@@ -67,7 +67,7 @@ export const BackupPolicy = defineKind({
   plural: 'backuppolicies',
   scope: 'Cluster',
   description: 'Selects claims and Units, and sets the schedule, retention and method of their backups.',
-  fields: { spec: Spec },
+  fields: () => ({ spec: Spec }),
   columns: [
     { name: 'Schedule', type: 'string', jsonPath: '.spec.schedule', description: 'When backups start.' },
     { name: 'Suspend', type: 'boolean', jsonPath: '.spec.suspend', description: 'Whether the schedule is suspended.' },

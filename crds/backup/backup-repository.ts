@@ -69,7 +69,7 @@ export const BackupRepository = defineKind({
   scope: 'Cluster',
   status: true,
   description: 'The restic repository that stores all backups. "flotilla backups enable" creates it.',
-  fields: {
+  fields: () => ({
     spec: Spec,
     status: z
       .strictObject({
@@ -81,7 +81,7 @@ export const BackupRepository = defineKind({
         verification: VerificationTask.optional().describe('The integrity check.'),
       })
       .optional(),
-  },
+  }),
   columns: [
     { name: 'URL', type: 'string', jsonPath: '.spec.url', description: 'Location of the repository.' },
     { name: 'Suspend', type: 'boolean', jsonPath: '.spec.suspend', description: 'Whether schedules are suspended.' },

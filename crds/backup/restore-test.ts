@@ -78,7 +78,7 @@ export const RestoreTest = defineKind({
   status: true,
   description: 'Restores the newest backup of a claim or Unit to scratch space. Deleting the object cancels the test.',
   selectableFields: ['status.machineName'],
-  fields: { spec: Spec, status: Status.optional() },
+  fields: () => ({ spec: Spec, status: Status.optional() }),
   columns: [
     { name: 'Source', type: 'string', jsonPath: '.spec.source.name', description: 'Name of the claim or Unit.' },
     { name: 'Status', type: 'string', jsonPath: '.status.phase', description: 'State of the test.' },

@@ -99,7 +99,7 @@ export const VolumeBackup = defineKind({
   status: true,
   description: 'One backup of a claim or of the state of a Unit. Creating the object starts the backup.',
   selectableFields: ['status.machineName'],
-  fields: { spec: Spec, status: Status.optional() },
+  fields: () => ({ spec: Spec, status: Status.optional() }),
   columns: [
     { name: 'Source', type: 'string', jsonPath: '.spec.source.name', description: 'Name of the claim or Unit.' },
     { name: 'Status', type: 'string', jsonPath: '.status.phase', description: 'State of the backup.' },

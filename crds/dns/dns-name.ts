@@ -67,7 +67,7 @@ export const DNSName = defineKind({
   status: true,
   description:
     'A host name, such as shop.example or *.shop.example, whose A records follow the healthy Ingress proxies. Deleting it leaves the A records in place.',
-  fields: { spec: Spec, status: Status.optional() },
+  fields: () => ({ spec: Spec, status: Status.optional() }),
   columns: [
     { name: 'Status', type: 'string', jsonPath: '.status.conditions[0].reason', description: 'The last result.' },
     {

@@ -53,7 +53,7 @@ export const LoadedImage = defineKind({
   status: true,
   description: 'A container image that machines copy from each other. "flotilla image load" writes it.',
   selectableFields: ['spec.reference'],
-  fields: { spec: Spec, status: Status.optional() },
+  fields: () => ({ spec: Spec, status: Status.optional() }),
   columns: [
     { name: 'Image', type: 'string', jsonPath: '.spec.reference', description: 'Name of the image.' },
     { name: 'Architecture', type: 'string', jsonPath: '.spec.architecture', description: 'CPU architecture.' },

@@ -190,8 +190,11 @@ export interface KindOptions {
   readonly categories?: readonly string[]
   readonly scope: 'Cluster' | 'Namespaced'
   readonly description: string
-  /** All fields except apiVersion, kind and metadata. Unknown fields are reported by path. */
-  readonly fields: z.ZodRawShape
+  /**
+   * All fields except apiVersion, kind and metadata. Unknown fields are reported by path. A function, because most
+   * processes never validate the kind, and its schema takes much memory.
+   */
+  readonly fields: () => z.ZodRawShape
   readonly columns: readonly Column[]
   readonly status?: boolean
   readonly scale?: Scale
@@ -320,10 +323,11 @@ export interface Kind<Shape extends z.ZodRawShape = z.ZodRawShape> extends Omit<
 const envelope = { apiVersion: z.string(), kind: z.string(), metadata: ObjectMeta }
 
 export function defineKind<const Shape extends z.ZodRawShape>(
-  options: Omit<KindOptions, 'fields'> & { readonly fields: Shape },
+  options: Omit<KindOptions, 'fields'> & { readonly fields: () => Shape },
 ): Kind<Shape> {
   const { fields, ...rest } = options
   const apiVersion = options.group === '' ? options.version : `${options.group}/${options.version}`
+  let schema: Kind<Shape>['schema'] | undefined
   return {
     ...rest,
     singular: options.singular ?? options.kind.toLowerCase(),
@@ -335,8 +339,18 @@ export function defineKind<const Shape extends z.ZodRawShape>(
     apiVersion,
     key: `${apiVersion}/${options.plural}`,
     storedAs: apiVersion,
-    schema: z.strictObject({ ...envelope, ...fields }) as unknown as Kind<Shape>['schema'],
+    get schema() {
+      schema ??= z.strictObject({ ...envelope, ...fields() }) as unknown as Kind<Shape>['schema']
+      return schema
+    },
   }
+}
+
+/** The same objects under another version. A spread would build the schema. */
+export function withVersion(kind: Kind, version: string): Kind {
+  const apiVersion = `${kind.group}/${version}`
+  const copy = Object.defineProperties({}, Object.getOwnPropertyDescriptors(kind)) as Kind
+  return Object.assign(copy, { version, apiVersion, key: `${apiVersion}/${kind.plural}` })
 }
 
 type CustomOptions = Omit<KindOptions, 'fields'> &
@@ -344,7 +358,7 @@ type CustomOptions = Omit<KindOptions, 'fields'> &
 
 /** Defines a kind at run time from a CustomResourceDefinition. */
 export function defineCustomKind({ storedAs, ...options }: CustomOptions): Kind {
-  return { ...defineKind({ ...options, fields: {} }), schema: METADATA_ONLY, storedAs }
+  return { ...defineKind({ ...options, fields: () => ({}) }), schema: METADATA_ONLY, storedAs }
 }
 
 const METADATA_ONLY = z.looseObject(envelope) as unknown as Kind['schema']

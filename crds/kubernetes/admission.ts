@@ -62,7 +62,7 @@ export const MutatingWebhookConfiguration = defineBuiltIn({
   kind: 'MutatingWebhookConfiguration',
   plural: 'mutatingwebhookconfigurations',
   description: 'Webhooks that modify objects during admission.',
-  fields: { webhooks: keyedList(z.strictObject({ ...webhook, reinvocationPolicy: text }), 'name').optional() },
+  fields: () => ({ webhooks: keyedList(z.strictObject({ ...webhook, reinvocationPolicy: text }), 'name').optional() }),
   columns: WEBHOOK_COLUMNS,
   applyDefaults: (object) => {
     completeWebhooks(object)
@@ -77,7 +77,7 @@ export const ValidatingWebhookConfiguration = defineBuiltIn({
   kind: 'ValidatingWebhookConfiguration',
   plural: 'validatingwebhookconfigurations',
   description: 'Webhooks that validate objects during admission.',
-  fields: { webhooks: keyedList(z.strictObject(webhook), 'name').optional() },
+  fields: () => ({ webhooks: keyedList(z.strictObject(webhook), 'name').optional() }),
   columns: WEBHOOK_COLUMNS,
   applyDefaults: completeWebhooks,
   check: checkWebhooks,
@@ -147,7 +147,7 @@ export const ValidatingAdmissionPolicy = defineBuiltIn({
   plural: 'validatingadmissionpolicies',
   status: true,
   description: 'Rules that validate objects during admission.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       paramKind: atomic(z.strictObject({ apiVersion: text, kind: text })).optional(),
       matchConstraints: MatchResources.optional(),
@@ -170,7 +170,7 @@ export const ValidatingAdmissionPolicy = defineBuiltIn({
         conditions: CoreConditions.optional(),
       })
       .optional(),
-  },
+  }),
   columns: [
     {
       name: 'Validations',
@@ -214,7 +214,7 @@ export const ValidatingAdmissionPolicyBinding = defineBuiltIn({
   kind: 'ValidatingAdmissionPolicyBinding',
   plural: 'validatingadmissionpolicybindings',
   description: 'Binds an admission policy to resources.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       policyName: text,
       paramRef: atomic(
@@ -228,7 +228,7 @@ export const ValidatingAdmissionPolicyBinding = defineBuiltIn({
       matchResources: MatchResources.optional(),
       validationActions: z.array(z.string()).meta({ 'x-kubernetes-list-type': 'set' }).optional(),
     }),
-  },
+  }),
   columns: [
     { name: 'PolicyName', type: 'string', jsonPath: '.spec.policyName', description: 'Name of the policy.' },
     {

@@ -16,7 +16,7 @@ export const APIService = defineBuiltIn({
   status: true,
   checkName: pathSegment,
   description: 'Registers an extension server for one version of an API group.',
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         group: z.string().optional(),
@@ -35,7 +35,7 @@ export const APIService = defineBuiltIn({
       })
       .optional(),
     status: z.strictObject({ conditions: CoreConditions.optional() }).optional(),
-  },
+  }),
   columns: [
     {
       name: 'Service',

@@ -68,7 +68,7 @@ export const Deployment = defineBuiltIn({
   shortNames: ['deploy'],
   description: 'Runs replicas of a pod and replaces them gradually when the template changes.',
   scale,
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       ...wanted,
       selector: Selector,
@@ -87,7 +87,7 @@ export const Deployment = defineBuiltIn({
     status: z
       .strictObject({ ...replicaStatus, updatedReplicas: count, unavailableReplicas: count, collisionCount: count })
       .optional(),
-  },
+  }),
   columns: [
     READY,
     number('Up-to-date', 'status', 'updatedReplicas', 'Number of pods with the latest template.'),
@@ -122,7 +122,7 @@ export const StatefulSet = defineBuiltIn({
   shortNames: ['sts'],
   description: 'Runs pods with stable names and volumes, and starts and stops them in order.',
   scale,
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       ...wanted,
       selector: Selector,
@@ -152,7 +152,7 @@ export const StatefulSet = defineBuiltIn({
         collisionCount: count,
       })
       .optional(),
-  },
+  }),
   columns: [READY, AGE, ...TEMPLATE_COLUMNS],
   applyDefaults: (object, previous) => {
     const defaults = {
@@ -195,7 +195,7 @@ export const DaemonSet = defineBuiltIn({
   plural: 'daemonsets',
   shortNames: ['ds'],
   description: 'Runs one pod on every eligible machine.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       selector: Selector,
       template: PodTemplateSpec,
@@ -222,7 +222,7 @@ export const DaemonSet = defineBuiltIn({
         conditions: CoreConditions.optional(),
       })
       .optional(),
-  },
+  }),
   columns: [
     number('Desired', 'status', 'desiredNumberScheduled', 'Number of machines that should run the pod.'),
     number('Current', 'status', 'currentNumberScheduled', 'Number of machines that run the pod.'),
@@ -270,10 +270,10 @@ export const ReplicaSet = defineBuiltIn({
   shortNames: ['rs'],
   description: 'Maintains a number of identical pods. A Deployment creates one for each revision of its template.',
   scale,
-  fields: {
+  fields: () => ({
     spec: z.strictObject({ ...wanted, selector: Selector, template: PodTemplateSpec.optional() }),
     status: z.strictObject({ ...replicaStatus, fullyLabeledReplicas: count }).optional(),
-  },
+  }),
   columns: replicaColumns,
   applyDefaults: (object) => {
     applyWorkloadDefaults(object, { replicas: 1 }, { replicas: 0 })
@@ -291,7 +291,7 @@ export const ReplicationController = defineBuiltIn({
   categories: ['all'],
   description: 'Maintains a number of identical pods. The predecessor of ReplicaSet.',
   scale,
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         ...wanted,
@@ -302,7 +302,7 @@ export const ReplicationController = defineBuiltIn({
       })
       .default({}),
     status: z.strictObject({ ...replicaStatus, fullyLabeledReplicas: count }).optional(),
-  },
+  }),
   columns: replicaColumns,
   applyDefaults: (object) => {
     const spec = applyWorkloadDefaults(object, { replicas: 1 }, { replicas: 0 })
@@ -319,7 +319,7 @@ export const ControllerRevision = defineBuiltIn({
   plural: 'controllerrevisions',
   scope: 'Namespaced',
   description: 'One revision of the template of a StatefulSet or DaemonSet.',
-  fields: { data: z.unknown().meta({ nullable: true }).optional(), revision: z.int() },
+  fields: () => ({ data: z.unknown().meta({ nullable: true }).optional(), revision: z.int() }),
   check: ({ data }, previous) =>
     previous && !isDeepStrictEqual(previous.data, data) ? [{ path: ['data'], message: 'field is immutable' }] : [],
   ratcheted: checkRevisionFields,

@@ -99,7 +99,7 @@ export const HorizontalPodAutoscaler = defineBuiltIn({
   ...shared,
   version: 'v2',
   status: true,
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       scaleTargetRef: Reference,
       minReplicas: count,
@@ -117,7 +117,7 @@ export const HorizontalPodAutoscaler = defineBuiltIn({
         conditions: CoreConditions.optional(),
       })
       .optional(),
-  },
+  }),
   columns: [
     REFERENCE,
     {
@@ -243,7 +243,7 @@ const HorizontalPodAutoscalerV1 = defineBuiltIn({
   version: 'v1',
   status: true,
   view: { of: HorizontalPodAutoscaler as unknown as Kind, allowsCreate: true, project: toV1, applyToSource: fromV1 },
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       scaleTargetRef: Reference,
       minReplicas: count,
@@ -259,7 +259,7 @@ const HorizontalPodAutoscalerV1 = defineBuiltIn({
         currentCPUUtilizationPercentage: count,
       })
       .optional(),
-  },
+  }),
   columns: [
     REFERENCE,
     {

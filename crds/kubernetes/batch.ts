@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { age } from '../kind/age.ts'
-import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.ts'
+import { type ApiObject, type Column, type Kind, type ObjectOf, type Violation, withVersion } from '../kind/kind.ts'
 import { LabelSelector, ObjectMeta } from '../kind/metadata.ts'
 import { isRecord, type Json, recordAt, recordsAt } from '../kind/record.ts'
 import { isTimeZone } from '../kind/time-zone.ts'
@@ -70,7 +70,7 @@ export const Job = defineBuiltIn({
   description: 'Runs pods until a specified number of them have succeeded.',
   selectableFields: ['status.successful'],
   fieldAliases: { 'status.successful': 'status.succeeded' },
-  fields: {
+  fields: () => ({
     spec: JobSpec,
     status: z
       .strictObject({
@@ -87,7 +87,7 @@ export const Job = defineBuiltIn({
         uncountedTerminatedPods: z.strictObject({ succeeded: Texts, failed: Texts }).optional(),
       })
       .optional(),
-  },
+  }),
   columns: [
     {
       name: 'Status',
@@ -126,7 +126,7 @@ export const CronJob = defineBuiltIn({
   shortNames: ['cj'],
   generation: true,
   description: 'Creates Jobs on a schedule.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       schedule: z.string().describe('Schedule in cron format, for example "*/5 * * * *".'),
       timeZone: text,
@@ -144,7 +144,7 @@ export const CronJob = defineBuiltIn({
         lastSuccessfulTime: text,
       })
       .optional(),
-  },
+  }),
   columns: [
     { name: 'Schedule', type: 'string', jsonPath: '.spec.schedule', description: 'Schedule in cron format.' },
     specColumn('Timezone', 'timeZone', NONE),
@@ -199,12 +199,7 @@ export const CronJob = defineBuiltIn({
 })
 
 /** kubectl 1.24 and earlier request this version when pruning. */
-const CronJobBeta: Kind = {
-  ...CronJob,
-  version: 'v1beta1',
-  apiVersion: 'batch/v1beta1',
-  key: 'batch/v1beta1/cronjobs',
-}
+const CronJobBeta = withVersion(CronJob, 'v1beta1')
 
 const RESTARTS = ['OnFailure', 'Never']
 

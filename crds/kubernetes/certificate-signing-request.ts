@@ -43,7 +43,7 @@ export const CertificateSigningRequest = defineBuiltIn({
   selectableFields: ['spec.signerName'],
   subresources: [APPROVAL],
   checkName: pathSegment,
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       request: z.string().default('').describe('Base64-encoded PKCS #10 request in PEM format.'),
       signerName: z.string().default('').describe(`Requested signer, such as ${MACHINE_SIGNER}.`),
@@ -63,7 +63,7 @@ export const CertificateSigningRequest = defineBuiltIn({
         certificate: z.string().optional().describe('Base64-encoded certificate and chain in PEM format.'),
       })
       .optional(),
-  },
+  }),
   columns: [
     AGE,
     column('SignerName', 'signerName', (spec) => textOr(spec.signerName, NONE)),

@@ -20,11 +20,11 @@ export const ConfigMap = defineBuiltIn({
   shortNames: ['cm'],
   scope: 'Namespaced',
   description: 'Configuration data for units and pods, as key-value pairs.',
-  fields: {
+  fields: () => ({
     data: StringMap.optional().describe('Text values by key.'),
     binaryData: StringMap.optional().describe('Base64-encoded values by key. A key must not also appear in data.'),
     immutable: z.boolean().optional().describe('If true, the data cannot be changed.'),
-  },
+  }),
   columns: [
     {
       name: 'Data',

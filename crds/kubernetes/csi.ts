@@ -50,7 +50,7 @@ const CSINode = defineBuiltIn({
   scope: 'Cluster',
   returnsDeletedObject: true,
   description: 'The CSI drivers that are installed on a node. Stored, but not used.',
-  fields: { spec: z.strictObject({ drivers: keyedList(NodeDriver, 'name') }) },
+  fields: () => ({ spec: z.strictObject({ drivers: keyedList(NodeDriver, 'name') }) }),
   columns: [
     {
       name: 'Drivers',
@@ -88,12 +88,12 @@ const CSIStorageCapacity = defineBuiltIn({
   plural: 'csistoragecapacities',
   scope: 'Namespaced',
   description: 'The space that a CSI driver has for a storage class on some nodes. Stored, but not used.',
-  fields: {
+  fields: () => ({
     storageClassName: z.string(),
     nodeTopology: atomic(LabelSelector).optional().describe('Nodes that can reach the storage.'),
     capacity: Quantity.optional(),
     maximumVolumeSize: Quantity.optional(),
-  },
+  }),
   columns: [CREATED_AT],
   check: (object, previous) => [
     ...checkCapacity(object),
@@ -125,7 +125,7 @@ const VolumeAttachment = defineBuiltIn({
   status: true,
   returnsDeletedObject: true,
   description: 'A request to a CSI driver to attach a volume to a node. Stored, but not used.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       attacher: z.string().describe('Name of the driver.'),
       nodeName: z.string(),
@@ -142,7 +142,7 @@ const VolumeAttachment = defineBuiltIn({
         detachError: VolumeError.optional(),
       })
       .optional(),
-  },
+  }),
   columns: [
     cell('Attacher', '.spec.attacher', 'Name of the driver.', (object) => recordAt(object, 'spec')?.attacher),
     cell(
@@ -177,7 +177,7 @@ const VolumeAttributesClass = defineBuiltIn({
   unconditionalUpdate: true,
   returnsDeletedObject: true,
   description: 'Volume settings that a CSI driver can change after provisioning. Stored, but not used.',
-  fields: { driverName: z.string(), parameters: StringMap.optional() },
+  fields: () => ({ driverName: z.string(), parameters: StringMap.optional() }),
   columns: [cell('DriverName', '.driverName', 'Name of the driver.', ({ driverName }) => driverName), AGE],
   check: (object, previous) => [
     ...checkAttributes(object),

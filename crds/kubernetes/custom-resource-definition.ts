@@ -65,7 +65,7 @@ export const CustomResourceDefinition = defineBuiltIn({
   generation: true,
   unconditionalUpdate: false,
   description: 'Adds a kind to the API.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       group: z.string(),
       names: Names,
@@ -84,7 +84,7 @@ export const CustomResourceDefinition = defineBuiltIn({
         observedGeneration: z.int().optional(),
       })
       .optional(),
-  },
+  }),
   columns: [CREATED_AT],
   applyDefaults: completeDefinition,
   check: checkDefinition,

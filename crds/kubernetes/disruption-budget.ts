@@ -24,7 +24,7 @@ export const PodDisruptionBudget = defineBuiltIn({
   generation: true,
   unconditionalUpdate: false,
   description: 'Limits how many of the selected pods may be evicted at once.',
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         minAvailable: Amount.optional().describe('Number or percentage of pods that must remain available.'),
@@ -47,7 +47,7 @@ export const PodDisruptionBudget = defineBuiltIn({
         conditions: CoreConditions.optional(),
       })
       .optional(),
-  },
+  }),
   columns: [
     amountColumn('Min Available', 'minAvailable', 'Pods that must remain available.'),
     amountColumn('Max Unavailable', 'maxUnavailable', 'Pods that may be unavailable.'),

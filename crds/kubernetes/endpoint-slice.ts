@@ -40,7 +40,7 @@ export const EndpointSlice = defineBuiltIn({
   scope: 'Namespaced',
   generation: true,
   description: 'Network endpoints of a Service or of the API servers.',
-  fields: {
+  fields: () => ({
     addressType: z.string().describe('Type of the addresses: IPv4, IPv6 or FQDN.'),
     endpoints: atomicList(Endpoint).default([]),
     ports: atomicList(
@@ -51,7 +51,7 @@ export const EndpointSlice = defineBuiltIn({
         appProtocol: z.string().optional(),
       }),
     ).optional(),
-  },
+  }),
   columns: [
     { name: 'AddressType', type: 'string', jsonPath: '.addressType', description: 'Type of the addresses.' },
     { name: 'Ports', type: 'string', jsonPath: '.ports', description: 'Ports of each endpoint.', cell: portsText },

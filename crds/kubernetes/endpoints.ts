@@ -25,7 +25,7 @@ export const Endpoints = defineBuiltIn({
   shortNames: ['ep'],
   scope: 'Namespaced',
   description: 'Network endpoints of a Service. The predecessor of EndpointSlice.',
-  fields: {
+  fields: () => ({
     subsets: atomicList(
       z.strictObject({
         addresses: Addresses,
@@ -35,7 +35,7 @@ export const Endpoints = defineBuiltIn({
         ).optional(),
       }),
     ).optional(),
-  },
+  }),
   columns: [
     {
       name: 'Endpoints',

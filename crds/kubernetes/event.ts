@@ -47,7 +47,7 @@ export const Event = defineBuiltIn({
   ],
   fieldAliases: { source: 'source.component|reportingComponent' },
   fieldValueAliases: { [`source=${USER_ACTION_SELECTOR_VALUE}`]: USER_ACTION_SOURCE },
-  fields,
+  fields: () => fields,
   columns: [
     {
       name: 'Last Seen',
@@ -141,7 +141,7 @@ export const RecordedEvent = defineBuiltIn({
     applyToSource: (_, event) => asV1(event),
   },
   selectableFields: [...REFERENCE_FIELDS.map((field) => `regarding.${field}`), 'reason', 'reportingController', 'type'],
-  fields: Object.fromEntries(Object.entries(fields).map(([field, schema]) => [newer(field), schema])),
+  fields: () => Object.fromEntries(Object.entries(fields).map(([field, schema]) => [newer(field), schema])),
   columns: Event.columns.map(({ cell, ...column }) => ({
     ...column,
     jsonPath: column.jsonPath.replace(/\w+/, newer),

@@ -55,7 +55,7 @@ const FlowSchema = defineBuiltIn({
   kind: 'FlowSchema',
   plural: 'flowschemas',
   description: 'Assigns matching API requests to a priority level.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       priorityLevelConfiguration: Named,
       matchingPrecedence: z.int().optional().describe('From 1 to 10000. The matching schema with the lowest wins.'),
@@ -63,7 +63,7 @@ const FlowSchema = defineBuiltIn({
       rules: atomicList(Rule).optional(),
     }),
     status,
-  },
+  }),
   columns: [
     column('PriorityLevel', '.spec.priorityLevelConfiguration.name', 'Priority level of the matching requests.'),
     column('MatchingPrecedence', '.spec.matchingPrecedence', 'Order in which schemas are matched.'),
@@ -131,7 +131,7 @@ const PriorityLevelConfiguration = defineBuiltIn({
   kind: 'PriorityLevelConfiguration',
   plural: 'prioritylevelconfigurations',
   description: 'The share of concurrent API requests that a priority level gets.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       type: z.string().describe('Limited or Exempt.'),
       limited: z
@@ -153,7 +153,7 @@ const PriorityLevelConfiguration = defineBuiltIn({
       exempt: z.strictObject(shares).optional(),
     }),
     status,
-  },
+  }),
   columns: [
     column('Type', '.spec.type', 'Limited or Exempt.'),
     column('NominalConcurrencyShares', '.spec.limited.nominalConcurrencyShares', 'Share of the concurrency limit.'),

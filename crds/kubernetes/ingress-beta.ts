@@ -23,7 +23,7 @@ export const IngressBeta = defineBuiltIn({
   // Clients that watch all kinds should use only the current version.
   verbs: ALL_VERBS.filter((verb) => verb !== 'watch'),
   view: { of: Ingress as unknown as Kind, allowsCreate: true, project, applyToSource: absorb },
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         ingressClassName: text,
@@ -32,7 +32,7 @@ export const IngressBeta = defineBuiltIn({
       })
       .optional(),
     status: z.record(z.string(), z.unknown()).optional(),
-  },
+  }),
   columns: Ingress.columns,
 })
 

@@ -17,7 +17,7 @@ export const Lease = defineBuiltIn({
   scope: 'Namespaced',
   unconditionalUpdate: false,
   description: 'A lock that its holder renews periodically. Used for heartbeats and leader election.',
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         holderIdentity: z.string().nullish(),
@@ -29,7 +29,7 @@ export const Lease = defineBuiltIn({
         strategy: z.string().nullish(),
       })
       .optional(),
-  },
+  }),
   check: (lease) => {
     const { leaseDurationSeconds: seconds, leaseTransitions: count } = recordAt(lease, 'spec') ?? {}
     return [

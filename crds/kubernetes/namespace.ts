@@ -21,12 +21,12 @@ export const Namespace = defineBuiltIn({
   description: 'A scope for the names of namespaced objects.',
   selectableFields: ['status.phase'],
   checkName: dnsLabel,
-  fields: {
+  fields: () => ({
     spec: z.strictObject({ finalizers: atomicList(z.string()).optional() }).optional(),
     status: z
       .strictObject({ phase: z.enum(['Active', 'Terminating']).optional(), conditions: CoreConditions.optional() })
       .optional(),
-  },
+  }),
   columns: [{ name: 'Status', type: 'string', jsonPath: '.status.phase', description: 'Active or Terminating.' }, AGE],
   applyDefaults: (object, previous) => {
     object.spec = withFinalizers(object.spec, previous?.spec)

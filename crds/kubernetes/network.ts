@@ -35,7 +35,7 @@ export const NetworkPolicy = defineBuiltIn({
   shortNames: ['netpol'],
   scope: 'Namespaced',
   description: 'Restricts the traffic that pods may receive and send.',
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         podSelector: atomic(LabelSelector).default({}),
@@ -44,7 +44,7 @@ export const NetworkPolicy = defineBuiltIn({
         egress: atomicList(z.strictObject({ to: Peers, ports: PolicyPorts })).optional(),
       })
       .optional(),
-  },
+  }),
   columns: [
     {
       name: 'Pod-Selector',
@@ -156,7 +156,7 @@ export const Ingress = defineBuiltIn({
     { name: 'log', group: 'networking.k8s.io', version: 'v1', kind: 'Ingress', verbs: ['get'] },
   ],
   description: 'Rules for routing external HTTP requests to Services.',
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         ingressClassName: text,
@@ -179,7 +179,7 @@ export const Ingress = defineBuiltIn({
           .optional(),
       })
       .optional(),
-  },
+  }),
   columns: [
     {
       name: 'Class',
@@ -283,7 +283,7 @@ export const IngressClass = defineBuiltIn({
   plural: 'ingressclasses',
   scope: 'Cluster',
   description: 'Names the controller that implements a class of Ingresses.',
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         controller: text,
@@ -292,7 +292,7 @@ export const IngressClass = defineBuiltIn({
           .optional(),
       })
       .optional(),
-  },
+  }),
   columns: [
     {
       name: 'Controller',

@@ -65,7 +65,7 @@ export const Node = defineBuiltIn({
   subresources: [{ name: 'proxy', group: '', version: 'v1', kind: 'NodeProxyOptions', verbs: ['get'] }],
   selectableFields: ['spec.unschedulable'],
   view: { of: Machine as unknown as Kind, allowsCreate: true, project: projectNode, applyToSource: applyNodeToMachine },
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         unschedulable: z
@@ -83,7 +83,7 @@ export const Node = defineBuiltIn({
       })
       .optional(),
     status: NodeStatus.optional(),
-  },
+  }),
   columns: NODE_COLUMNS,
   check: (object) => [
     ...recordsAt(recordAt(object, 'spec'), 'taints').flatMap(({ effect }, at) =>

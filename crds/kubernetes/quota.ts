@@ -26,7 +26,7 @@ export const ResourceQuota = defineBuiltIn({
   status: true,
   returnsDeletedObject: true,
   description: 'Limits on the total resource usage of a namespace.',
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         hard: Quantities.optional(),
@@ -45,7 +45,7 @@ export const ResourceQuota = defineBuiltIn({
       })
       .optional(),
     status: z.strictObject({ hard: Quantities.optional(), used: Quantities.optional() }).optional(),
-  },
+  }),
   columns: [
     {
       name: 'Request',
@@ -98,7 +98,7 @@ export const LimitRange = defineBuiltIn({
   shortNames: ['limits'],
   scope: 'Namespaced',
   description: 'Resource defaults and bounds for each pod, container or claim in a namespace.',
-  fields: {
+  fields: () => ({
     spec: z
       .strictObject({
         limits: atomicList(
@@ -113,7 +113,7 @@ export const LimitRange = defineBuiltIn({
         ),
       })
       .optional(),
-  },
+  }),
   columns: [CREATED_AT],
   applyDefaults: (object) => {
     for (const limit of recordsAt(recordAt(object, 'spec'), 'limits')) {
@@ -143,12 +143,12 @@ export const PriorityClass = defineBuiltIn({
   scope: 'Cluster',
   generation: true,
   description: 'A named scheduling priority for pods.',
-  fields: {
+  fields: () => ({
     value: z.int().default(0),
     globalDefault: z.boolean().optional(),
     description: z.string().optional(),
     preemptionPolicy: z.string().optional(),
-  },
+  }),
   columns: [
     { name: 'Value', type: 'integer', jsonPath: '.value', description: 'Priority. Higher values are scheduled first.' },
     {
@@ -192,13 +192,13 @@ export const RuntimeClass = defineBuiltIn({
   plural: 'runtimeclasses',
   scope: 'Cluster',
   description: 'A named container runtime configuration.',
-  fields: {
+  fields: () => ({
     handler: z.string(),
     overhead: z.strictObject({ podFixed: Quantities.optional() }).optional(),
     scheduling: z
       .strictObject({ nodeSelector: atomic(StringMap).optional(), tolerations: atomicList(PodToleration).optional() })
       .optional(),
-  },
+  }),
   columns: [
     { name: 'Handler', type: 'string', jsonPath: '.handler', description: 'Name of the runtime on the machines.' },
     AGE,

@@ -43,7 +43,7 @@ export const Role = defineBuiltIn({
   plural: 'roles',
   scope: 'Namespaced',
   description: 'A set of permissions in one namespace.',
-  fields: { rules: atomicList(PolicyRule).default([]) },
+  fields: () => ({ rules: atomicList(PolicyRule).default([]) }),
   columns: [CREATED_AT],
   check: (object) => checkRules(object, true),
 })
@@ -55,13 +55,13 @@ export const ClusterRole = defineBuiltIn({
   plural: 'clusterroles',
   scope: 'Cluster',
   description: 'A set of permissions that can be granted cluster-wide or in the namespace of a RoleBinding.',
-  fields: {
+  fields: () => ({
     rules: atomicList(PolicyRule).default([]),
     aggregationRule: z
       .strictObject({ clusterRoleSelectors: atomicList(LabelSelector).optional() })
       .optional()
       .describe('Fills the rules from all ClusterRoles that match one of the selectors.'),
-  },
+  }),
   columns: [CREATED_AT],
   check: (object) => checkRules(object, false),
   ratcheted: ruleTable({
@@ -79,7 +79,7 @@ export const RoleBinding = defineBuiltIn({
   plural: 'rolebindings',
   scope: 'Namespaced',
   description: 'Grants a role to users, groups and service accounts in one namespace.',
-  fields: bindingFields,
+  fields: () => bindingFields,
   columns: bindingColumns(),
   applyDefaults: completeBinding,
   check: (object, previous) => checkBinding(object, previous, ['ClusterRole', 'Role']),
@@ -92,7 +92,7 @@ export const ClusterRoleBinding = defineBuiltIn({
   plural: 'clusterrolebindings',
   scope: 'Cluster',
   description: 'Grants a ClusterRole to users, groups and service accounts cluster-wide.',
-  fields: bindingFields,
+  fields: () => bindingFields,
   columns: bindingColumns(),
   applyDefaults: completeBinding,
   check: (object, previous) => checkBinding(object, previous, ['ClusterRole']),

@@ -21,12 +21,12 @@ export const Secret = defineBuiltIn({
   scope: 'Namespaced',
   description: 'Sensitive data for units and pods, such as passwords, keys and tokens.',
   selectableFields: ['type'],
-  fields: {
+  fields: () => ({
     data: StringMap.optional().describe('Base64-encoded values by key.'),
     stringData: StringMap.optional().describe('Text values by key. Write-only: they are merged into data.'),
     type: z.string().optional().describe('Type of the Secret, which determines the required keys.'),
     immutable: z.boolean().optional().describe('If true, the data cannot be changed.'),
-  },
+  }),
   columns: [
     { name: 'Type', type: 'string', jsonPath: '.type', description: 'Type of the Secret.' },
     {

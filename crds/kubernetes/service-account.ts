@@ -18,11 +18,11 @@ export const ServiceAccount = defineBuiltIn({
   subresources: [
     { name: 'token', group: 'authentication.k8s.io', version: 'v1', kind: 'TokenRequest', verbs: ['create'] },
   ],
-  fields: {
+  fields: () => ({
     secrets: keyedList(ObjectReference, 'name').optional(),
     imagePullSecrets: atomicList(LocalObjectReference).optional(),
     automountServiceAccountToken: z.boolean().optional(),
-  },
+  }),
   columns: [
     {
       name: 'Secrets',

@@ -21,10 +21,10 @@ export const ServiceCIDR = defineBuiltIn({
   status: true,
   description: 'A range of cluster IPs. The one named kubernetes shows the range of the fleet; others are not used.',
   storedOnly: 'is stored, but has no effect: cluster IPs come only from the range that the fleet was created with',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({ cidrs: atomicList(z.string()).optional().describe('One range for each IP family.') }),
     status: z.strictObject({ conditions: StandardConditions.optional() }).optional(),
-  },
+  }),
   columns: [cell('CIDRs', '.spec.cidrs', 'Address ranges.', (object) => rangesOf(object).join(',')), AGE],
   applyDefaults: (object) => {
     object.status ??= {}
@@ -97,7 +97,7 @@ const IPAddress = defineBuiltIn({
   shortNames: ['ip'],
   description: 'An IP address and the object that uses it. Stored, but not used.',
   storedOnly: 'is stored, but has no effect: it does not reserve the address',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       parentRef: z
         .strictObject({
@@ -109,7 +109,7 @@ const IPAddress = defineBuiltIn({
         .optional()
         .describe('Object that uses the address.'),
     }),
-  },
+  }),
   columns: [cell('ParentRef', '.spec.parentRef', 'Object that uses the address.', parentText), AGE],
   checkName: (name) => {
     const canonical = canonicalAddress(name)

@@ -65,7 +65,7 @@ export const Service = defineBuiltIn({
     },
   ],
   checkName: serviceName,
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       type: z.string().optional().describe('ClusterIP, NodePort, LoadBalancer or ExternalName.'),
       selector: atomic(StringMap).optional().describe('Labels of the pods and units to route to.'),
@@ -97,7 +97,7 @@ export const Service = defineBuiltIn({
       publishNotReadyAddresses: z.boolean().optional(),
     }),
     status: Status.optional(),
-  },
+  }),
   columns: [
     { name: 'Type', type: 'string', jsonPath: '.spec.type', description: 'Type of the Service.' },
     {

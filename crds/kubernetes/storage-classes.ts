@@ -27,7 +27,7 @@ export const StorageClass = defineBuiltIn({
   scope: 'Cluster',
   returnsDeletedObject: true,
   description: 'Describes how a class of volumes is provisioned.',
-  fields: {
+  fields: () => ({
     provisioner: z.string().describe('Provisioner that creates the volumes.'),
     parameters: StringMap.optional(),
     reclaimPolicy: text,
@@ -43,7 +43,7 @@ export const StorageClass = defineBuiltIn({
         }),
       ),
     ).optional(),
-  },
+  }),
   columns: [
     {
       name: 'Name',
@@ -106,7 +106,7 @@ const CSIDriver = defineBuiltIn({
   returnsDeletedObject: true,
   description: 'Capabilities and requirements of a CSI driver. Stored, but not used.',
   storedOnly: CSI_STORED_ONLY,
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       attachRequired: flag,
       podInfoOnMount: flag,
@@ -120,7 +120,7 @@ const CSIDriver = defineBuiltIn({
       seLinuxMount: flag,
       nodeAllocatableUpdatePeriodSeconds: z.int().optional(),
     }),
-  },
+  }),
   columns: [
     yesNo('AttachRequired', 'attachRequired'),
     yesNo('PodInfoOnMount', 'podInfoOnMount'),

@@ -79,7 +79,7 @@ export const PersistentVolume = defineBuiltIn({
   status: true,
   returnsDeletedObject: true,
   description: 'Storage that exists independently of any pod.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       ...sources,
       capacity: Quantities,
@@ -93,7 +93,7 @@ export const PersistentVolume = defineBuiltIn({
       volumeAttributesClassName: text,
     }),
     status: z.strictObject({ phase: text, message: text, reason: text, lastPhaseTransitionTime: text }).optional(),
-  },
+  }),
   columns: [
     cell('Capacity', '.spec.capacity', 'Size of the volume.', ({ spec }) => recordAt(spec, 'capacity')?.storage),
     cell('Access Modes', '.spec.accessModes', 'How the volume can be mounted.', ({ spec }) => modesText(spec)),
@@ -218,7 +218,7 @@ export const PersistentVolumeClaim = defineBuiltIn({
   status: true,
   returnsDeletedObject: true,
   description: 'A request for persistent storage.',
-  fields: { spec: ClaimSpec.default({}), status: ClaimStatus.optional() },
+  fields: () => ({ spec: ClaimSpec.default({}), status: ClaimStatus.optional() }),
   columns: [
     cell('Status', '.status.phase', 'Pending, Bound or Lost.', phaseText),
     cell(

@@ -135,7 +135,7 @@ export const DataCopy = defineKind({
   status: true,
   description: "One copy of a claim's data or a Unit's state. Flotilla creates and deletes these records.",
   selectableFields: ['spec.machineName', 'spec.owner.name'],
-  fields: { spec: Spec, status: Status.optional() },
+  fields: () => ({ spec: Spec, status: Status.optional() }),
   columns: [
     { name: 'Owner', type: 'string', jsonPath: '.spec.owner.name', description: 'Name of the claim or Unit.' },
     { name: 'Machine', type: 'string', jsonPath: '.spec.machineName', description: 'Machine that stores the copy.' },

@@ -88,6 +88,155 @@ const MachineUpdate = z.strictObject({
   conditions: Conditions.optional().describe('Conditions of the update.'),
 })
 
+const FIELDS = {
+  spec: z
+    .strictObject({
+      unschedulable: z
+        .boolean()
+        .optional()
+        .describe('If true, no new units or pods are scheduled on the machine (kubectl cordon).'),
+      taints: z.array(Taint).optional().describe('Taints that repel units and pods without a matching toleration.'),
+      drain: DrainRequest.optional().describe(
+        'Request to move the volumes off the machine or to remove it, with a drain. Uncordoning cancels it.',
+      ),
+      desiredUpdate: z
+        .strictObject({
+          version: z.string().describe('Version of the release to install.'),
+          url: z.string().optional().describe('URL of the release bundle.'),
+          sha256: z.string().optional().describe('Expected SHA-256 digest of the release bundle.'),
+          compatible: z
+            .string()
+            .optional()
+            .describe('RAUC compatible string of the release. The machine rejects the release if its own differs.'),
+          allowDowngrade: z
+            .boolean()
+            .optional()
+            .describe('If true, the machine installs the release even if it runs a newer version.'),
+          allowReboot: z.boolean().optional().describe('True while the machine holds a reboot lock.'),
+          bootID: z
+            .string()
+            .optional()
+            .describe('Boot for which the reboot lock is valid. The machine does not reboot if this is unset.'),
+          until: z.string().optional().describe('Time at which the reboot lock expires unless the reboot has begun.'),
+          rollback: z.boolean().optional().describe('If true, the machine rolls back to its previous release.'),
+          policy: z.string().optional().describe('Name of the UpdatePolicy that governs the update.'),
+        })
+        .optional()
+        .describe('System release that the machine should run. Set by the update controller.'),
+    })
+    .optional(),
+  status: z
+    .strictObject({
+      machineID: z.string().optional().describe('Contents of /etc/machine-id: 32 hexadecimal digits.'),
+      bootID: z.string().optional().describe('Identifier of the current boot. It changes on every reboot.'),
+      lastReboot: LastReboot.optional().describe('The most recent reboot since the machine joined.'),
+      isolation: Isolation.optional().describe(
+        'Recent failures of the machine, and whether they keep it out of service. Set by a controller.',
+      ),
+      peerLinks: z
+        .array(PeerLink)
+        .optional()
+        .describe("Results of the agent's probes of other machines. Absent while all of them succeed."),
+      addresses: z
+        .array(
+          z.strictObject({
+            type: z.enum(['InternalIP', 'ExternalIP', 'Hostname']).describe('Type of the address.'),
+            address: z.string().describe('IP address or host name.'),
+          }),
+        )
+        .optional()
+        .describe('Addresses at which the machine is reachable.'),
+      networks: z
+        .array(z.string())
+        .optional()
+        .describe('IPv4 ranges that the machine is attached to, other than the pod network.'),
+      serviceCIDR: z
+        .string()
+        .optional()
+        .describe('Service range that the agent has applied, unless it is 10.96.0.0/16.'),
+      capacity: Resources.optional().describe('Total resources of the machine: cpu, memory and units.'),
+      allocatable: Resources.optional().describe('Resources that are available to units and pods.'),
+      conditions: Conditions.optional().describe('Conditions of the machine, such as Ready.'),
+      osImage: z.string().optional().describe('Name of the operating system, from os-release.'),
+      osVersion: z.string().optional().describe('Version of the operating system, from os-release.'),
+      kernelVersion: z.string().optional().describe('Kernel release.'),
+      architecture: z.string().optional().describe('CPU architecture.'),
+      agentVersion: z.string().optional().describe('Version of the Flotilla agent.'),
+      allowedUnsafeSysctls: z.array(z.string()).optional().describe('Unsafe sysctls that the agent lets pods set.'),
+      agentFeatures: AgentFeatures.optional().describe('Features that the agent supports and older ones ignore.'),
+      systemdVersion: z.string().optional().describe('Version of systemd.'),
+      dockerVersion: z.string().optional().describe('Version of Docker when the machine last ran a pod.'),
+      swapBytes: z.int().optional().describe('Size of the swap space. Absent if there is none.'),
+      unitDriver: z.string().optional().describe('Driver that runs units on the machine: system, user or process.'),
+      agent: z
+        .strictObject({
+          address: z.string().describe('Address of the agent.'),
+          port: z.int().min(1).max(65535).describe('TCP port of the agent.'),
+        })
+        .optional()
+        .describe('Endpoint at which the API server connects to the agent for logs and exec.'),
+      listens: MachineSockets.optional().describe(
+        'Listening sockets on the machine that do not belong to a Unit or Pod.',
+      ),
+      closedSockets: ClosedSockets.optional().describe(
+        'Sockets of host services that have stopped listening. Their ports stay reserved. Set by the API server.',
+      ),
+      portConflicts: PortConflicts.optional().describe(
+        'Ports of LoadBalancer Services that a process or pod of the machine already uses.',
+      ),
+      failedBackends: z
+        .array(FailedBackend)
+        .optional()
+        .describe("Ready endpoints to which the machine's ingress proxy cannot connect. At most 40 are listed."),
+      loadedImages: z
+        .array(z.string())
+        .optional()
+        .describe('IDs of the LoadedImages that the machine stores and can send to others.'),
+      preparedTemplates: z
+        .array(z.string())
+        .optional()
+        .describe('Pod templates of Compose services, as NAMESPACE/HASH, whose image was pulled in the last hour.'),
+      containerFiles: z
+        .array(z.string())
+        .optional()
+        .describe(
+          "Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod. With @HASH, only for a pod of another template. With #data, a Compose service that waits for the machine.",
+        ),
+      offenders: z
+        .array(Offender)
+        .optional()
+        .describe('Workloads that the machine has stopped or throttled in the last hour, to protect itself.'),
+      leftBehindData: z
+        .array(LeftBehindData)
+        .optional()
+        .describe("Data of images' VOLUME paths that workloads have left on the machine. It does not expire."),
+      keyHashes: z
+        .array(z.string())
+        .optional()
+        .describe(
+          'SHA-256 hashes of the public keys that the machine may authenticate with. Removing a hash revokes the key.',
+        ),
+      authorities: z
+        .array(z.string())
+        .optional()
+        .describe('SHA-256 hashes of the keys of the CAs that the agent trusts. The first CA signed its certificate.'),
+      updateSlots: z.array(UpdateSlot).optional().describe('System image slots of a machine that is updated by RAUC.'),
+      update: MachineUpdate.optional().describe('Progress of the system update.'),
+      drain: DrainStatus.optional().describe('Progress of spec.drain.'),
+      cloudConfig: z
+        .strictObject({
+          source: z.string().describe('Path or URL of the cloud-config.'),
+          sha256: z.string().describe('SHA-256 digest of the cloud-config.'),
+          appliedAt: z.string().describe('Time at which the cloud-config was applied.'),
+          drifted: z.array(z.string()).describe('Items on the machine that no longer match the cloud-config.'),
+        })
+        .optional()
+        .describe('The most recently applied cloud-config.'),
+      observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
+    })
+    .optional(),
+}
+
 export const Machine = defineKind({
   ...FLOTILLA,
   kind: 'Machine',
@@ -98,159 +247,7 @@ export const Machine = defineKind({
   description:
     'A Linux machine in the cluster. Its agent registers it and reports its status. Users can label, taint and cordon it.',
   selectableFields: [],
-  fields: {
-    spec: z
-      .strictObject({
-        unschedulable: z
-          .boolean()
-          .optional()
-          .describe('If true, no new units or pods are scheduled on the machine (kubectl cordon).'),
-        taints: z.array(Taint).optional().describe('Taints that repel units and pods without a matching toleration.'),
-        drain: DrainRequest.optional().describe(
-          'Request to move the volumes off the machine or to remove it, with a drain. Uncordoning cancels it.',
-        ),
-        desiredUpdate: z
-          .strictObject({
-            version: z.string().describe('Version of the release to install.'),
-            url: z.string().optional().describe('URL of the release bundle.'),
-            sha256: z.string().optional().describe('Expected SHA-256 digest of the release bundle.'),
-            compatible: z
-              .string()
-              .optional()
-              .describe('RAUC compatible string of the release. The machine rejects the release if its own differs.'),
-            allowDowngrade: z
-              .boolean()
-              .optional()
-              .describe('If true, the machine installs the release even if it runs a newer version.'),
-            allowReboot: z.boolean().optional().describe('True while the machine holds a reboot lock.'),
-            bootID: z
-              .string()
-              .optional()
-              .describe('Boot for which the reboot lock is valid. The machine does not reboot if this is unset.'),
-            until: z.string().optional().describe('Time at which the reboot lock expires unless the reboot has begun.'),
-            rollback: z.boolean().optional().describe('If true, the machine rolls back to its previous release.'),
-            policy: z.string().optional().describe('Name of the UpdatePolicy that governs the update.'),
-          })
-          .optional()
-          .describe('System release that the machine should run. Set by the update controller.'),
-      })
-      .optional(),
-    status: z
-      .strictObject({
-        machineID: z.string().optional().describe('Contents of /etc/machine-id: 32 hexadecimal digits.'),
-        bootID: z.string().optional().describe('Identifier of the current boot. It changes on every reboot.'),
-        lastReboot: LastReboot.optional().describe('The most recent reboot since the machine joined.'),
-        isolation: Isolation.optional().describe(
-          'Recent failures of the machine, and whether they keep it out of service. Set by a controller.',
-        ),
-        peerLinks: z
-          .array(PeerLink)
-          .optional()
-          .describe("Results of the agent's probes of other machines. Absent while all of them succeed."),
-        addresses: z
-          .array(
-            z.strictObject({
-              type: z.enum(['InternalIP', 'ExternalIP', 'Hostname']).describe('Type of the address.'),
-              address: z.string().describe('IP address or host name.'),
-            }),
-          )
-          .optional()
-          .describe('Addresses at which the machine is reachable.'),
-        networks: z
-          .array(z.string())
-          .optional()
-          .describe('IPv4 ranges that the machine is attached to, other than the pod network.'),
-        serviceCIDR: z
-          .string()
-          .optional()
-          .describe('Service range that the agent has applied, unless it is 10.96.0.0/16.'),
-        capacity: Resources.optional().describe('Total resources of the machine: cpu, memory and units.'),
-        allocatable: Resources.optional().describe('Resources that are available to units and pods.'),
-        conditions: Conditions.optional().describe('Conditions of the machine, such as Ready.'),
-        osImage: z.string().optional().describe('Name of the operating system, from os-release.'),
-        osVersion: z.string().optional().describe('Version of the operating system, from os-release.'),
-        kernelVersion: z.string().optional().describe('Kernel release.'),
-        architecture: z.string().optional().describe('CPU architecture.'),
-        agentVersion: z.string().optional().describe('Version of the Flotilla agent.'),
-        allowedUnsafeSysctls: z.array(z.string()).optional().describe('Unsafe sysctls that the agent lets pods set.'),
-        agentFeatures: AgentFeatures.optional().describe('Features that the agent supports and older ones ignore.'),
-        systemdVersion: z.string().optional().describe('Version of systemd.'),
-        dockerVersion: z.string().optional().describe('Version of Docker when the machine last ran a pod.'),
-        swapBytes: z.int().optional().describe('Size of the swap space. Absent if there is none.'),
-        unitDriver: z.string().optional().describe('Driver that runs units on the machine: system, user or process.'),
-        agent: z
-          .strictObject({
-            address: z.string().describe('Address of the agent.'),
-            port: z.int().min(1).max(65535).describe('TCP port of the agent.'),
-          })
-          .optional()
-          .describe('Endpoint at which the API server connects to the agent for logs and exec.'),
-        listens: MachineSockets.optional().describe(
-          'Listening sockets on the machine that do not belong to a Unit or Pod.',
-        ),
-        closedSockets: ClosedSockets.optional().describe(
-          'Sockets of host services that have stopped listening. Their ports stay reserved. Set by the API server.',
-        ),
-        portConflicts: PortConflicts.optional().describe(
-          'Ports of LoadBalancer Services that a process or pod of the machine already uses.',
-        ),
-        failedBackends: z
-          .array(FailedBackend)
-          .optional()
-          .describe("Ready endpoints to which the machine's ingress proxy cannot connect. At most 40 are listed."),
-        loadedImages: z
-          .array(z.string())
-          .optional()
-          .describe('IDs of the LoadedImages that the machine stores and can send to others.'),
-        preparedTemplates: z
-          .array(z.string())
-          .optional()
-          .describe('Pod templates of Compose services, as NAMESPACE/HASH, whose image was pulled in the last hour.'),
-        containerFiles: z
-          .array(z.string())
-          .optional()
-          .describe(
-            "Workloads, as NAMESPACE/KIND/NAME, whose containers' files the machine keeps for their next pod. With @HASH, only for a pod of another template. With #data, a Compose service that waits for the machine.",
-          ),
-        offenders: z
-          .array(Offender)
-          .optional()
-          .describe('Workloads that the machine has stopped or throttled in the last hour, to protect itself.'),
-        leftBehindData: z
-          .array(LeftBehindData)
-          .optional()
-          .describe("Data of images' VOLUME paths that workloads have left on the machine. It does not expire."),
-        keyHashes: z
-          .array(z.string())
-          .optional()
-          .describe(
-            'SHA-256 hashes of the public keys that the machine may authenticate with. Removing a hash revokes the key.',
-          ),
-        authorities: z
-          .array(z.string())
-          .optional()
-          .describe(
-            'SHA-256 hashes of the keys of the CAs that the agent trusts. The first CA signed its certificate.',
-          ),
-        updateSlots: z
-          .array(UpdateSlot)
-          .optional()
-          .describe('System image slots of a machine that is updated by RAUC.'),
-        update: MachineUpdate.optional().describe('Progress of the system update.'),
-        drain: DrainStatus.optional().describe('Progress of spec.drain.'),
-        cloudConfig: z
-          .strictObject({
-            source: z.string().describe('Path or URL of the cloud-config.'),
-            sha256: z.string().describe('SHA-256 digest of the cloud-config.'),
-            appliedAt: z.string().describe('Time at which the cloud-config was applied.'),
-            drifted: z.array(z.string()).describe('Items on the machine that no longer match the cloud-config.'),
-          })
-          .optional()
-          .describe('The most recently applied cloud-config.'),
-        observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
-      })
-      .optional(),
-  },
+  fields: () => FIELDS,
   applyDefaults: dropCanceledRequest,
   check: (machine, previous) => [...checkDrainRequest(machine, previous), ...checkPublicAddress(machine)],
   columns: [

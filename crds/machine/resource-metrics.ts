@@ -49,12 +49,12 @@ export const NodeMetrics = defineBuiltIn({
   scope: 'Cluster',
   description: 'Current resource usage of a machine.',
   metricsFor: Node as unknown as Kind,
-  fields: {
+  fields: () => ({
     ...FIELDS,
     usage: Usage,
     capacity: z.record(z.string(), Quantity).describe('Total resources of the machine.'),
     requests: z.record(z.string(), Quantity).describe('Resources requested by the units and pods on the machine.'),
-  },
+  }),
   columns: [cpu, memory, WINDOW],
 })
 export type NodeMetrics = ObjectOf<typeof NodeMetrics>
@@ -66,7 +66,7 @@ export const PodMetrics = defineBuiltIn({
   scope: 'Namespaced',
   description: 'Current resource usage of the containers of a pod.',
   metricsFor: Pod as unknown as Kind,
-  fields: { ...FIELDS, containers: z.array(z.strictObject({ name: z.string(), usage: Usage })) },
+  fields: () => ({ ...FIELDS, containers: z.array(z.strictObject({ name: z.string(), usage: Usage })) }),
   columns: [cpu, memory, WINDOW],
 })
 export type PodMetrics = ObjectOf<typeof PodMetrics>
@@ -78,12 +78,12 @@ export const UnitMetrics = defineBuiltIn({
   scope: 'Cluster',
   description: 'Current resource usage of the processes of a unit.',
   metricsFor: Unit as unknown as Kind,
-  fields: {
+  fields: () => ({
     ...FIELDS,
     machineName: z.string().describe('Machine that runs the unit.'),
     usage: Usage,
     tasks: z.int().optional().describe('Number of processes and threads.'),
-  },
+  }),
   columns: [
     { name: 'Machine', type: 'string', jsonPath: '.machineName', description: 'Machine that runs the unit.' },
     ...[cpu, memory],

@@ -119,7 +119,7 @@ export const VolumeTransfer = defineKind({
   status: true,
   description: 'Moves a volume, restores a backup, imports files, or reverts one of these. Deleting it cancels it.',
   selectableFields: ['status.machineName'],
-  fields: { spec: Spec, status: Status.optional() },
+  fields: () => ({ spec: Spec, status: Status.optional() }),
   columns: [
     { name: 'Claim', type: 'string', jsonPath: '.spec.claimName', description: 'Claim that receives the data.' },
     { name: 'Backup', type: 'string', jsonPath: '.spec.backupName', description: 'Backup that is restored.' },

@@ -38,7 +38,7 @@ export const NotificationReceiver = defineKind({
   scope: 'Cluster',
   status: true,
   description: 'A webhook for problems and OS updates. Its URLs are in the Secret kube-system/flotilla-receiver-NAME.',
-  fields: { spec: Spec, status: Status.optional() },
+  fields: () => ({ spec: Spec, status: Status.optional() }),
   columns: [
     { name: 'Format', type: 'string', jsonPath: '.spec.format', description: 'Format of the requests.' },
     { name: 'After', type: 'string', jsonPath: '.spec.after', description: 'How long a problem must last.' },

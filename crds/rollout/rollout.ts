@@ -97,7 +97,7 @@ export const Rollout = defineKind({
   status: true,
   description: 'Applies objects in steps, and reverts them unless they become healthy. Deleting the object cancels it.',
   subresources: [{ name: 'log', group: FLOTILLA.group, version: FLOTILLA.version, kind: 'Rollout', verbs: ['get'] }],
-  fields: { spec: Spec, status: Status.optional() },
+  fields: () => ({ spec: Spec, status: Status.optional() }),
   columns: [
     { name: 'Status', type: 'string', jsonPath: '.status.phase', description: 'State of the Rollout.' },
     { name: 'Creator', type: 'string', jsonPath: '.spec.creator.user', description: 'The user that it acts as.' },

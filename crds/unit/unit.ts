@@ -28,6 +28,118 @@ const SystemdState = z.strictObject(
   ) as { [Name in keyof SystemdStatus]: z.ZodOptional<SystemdStatus[Name] extends number ? z.ZodInt : z.ZodString> },
 )
 
+const FIELDS = {
+  spec: z.strictObject({
+    desiredState: z
+      .enum(['inactive', 'loaded', 'launched'])
+      .default('launched')
+      .describe(
+        'inactive: only stored. loaded: scheduled and installed on a machine, but not started. launched: started.',
+      ),
+    content: z
+      .string()
+      .max(MAX_CONTENT_BYTES)
+      .describe('Text of the systemd unit file. [X-Fleet] options are honored.'),
+    unitName: z.string().optional().describe('Name of the systemd unit on the machine. Defaults to metadata.name.'),
+    machineName: z.string().optional().describe('Machine that the unit is assigned to. Normally set by the scheduler.'),
+    placement: Placement.optional().describe('Constraints and preferences for scheduling the unit.'),
+    replicas: z
+      .int()
+      .min(0)
+      .max(10_000)
+      .optional()
+      .describe('Number of instances to run. Each instance is a Unit owned by this one.'),
+    maxUnavailable: CountOrPercent.optional().describe(
+      'Maximum number or percentage of instances that may be unavailable during a rollout. Defaults to 1. 0 pauses the rollout.',
+    ),
+    minReadySeconds: z
+      .number()
+      .min(0)
+      .max(3_600)
+      .optional()
+      .describe('How long an instance must be ready before a rollout continues. Defaults to 0.5.'),
+    progressDeadlineSeconds: z
+      .int()
+      .min(1)
+      .max(604_800)
+      .optional()
+      .describe(
+        'How long a rollout or restart may make no progress before it reports ProgressDeadlineExceeded. Defaults to 600.',
+      ),
+    template: z
+      .strictObject({
+        labels: StringMap.optional().describe('Labels to set on each instance.'),
+        annotations: StringMap.optional().describe('Annotations to set on each instance.'),
+      })
+      .optional()
+      .describe('Metadata of the instances.'),
+    resources: Resources.optional().describe('Resource requests for the scheduler and resource limits for systemd.'),
+    environment: Environment.optional().describe(
+      'Environment variables, set literally or from ConfigMaps in the default namespace.',
+    ),
+    credentials: Credentials.optional().describe(
+      'systemd credentials (LoadCredential=) from Secrets in the default namespace.',
+    ),
+    dropIns: DropIns.optional().describe('Drop-in files that extend or override the unit file.'),
+    ports: Ports.optional().describe('Ports that the unit listens on. Services that select its labels route to them.'),
+    readinessProbe: Probe.optional().describe(
+      'Services route to the unit, and rollouts count it as available, only while this probe succeeds. Without a probe, the unit is ready while it is active.',
+    ),
+    failover: z
+      .enum(FAILOVER_MODES)
+      .default('reschedule')
+      .describe(
+        'Action when the machine is lost. reschedule: move the unit. exclusive: move it, but never run two copies at once. none: leave it assigned, and start it only where its state is.',
+      ),
+    disposableState: z
+      .boolean()
+      .optional()
+      .describe(
+        'If true, the unit may start with empty state directories, and the state that it leaves is no problem.',
+      ),
+  }),
+  status: z
+    .strictObject({
+      currentState: z
+        .enum(['inactive', 'loaded', 'launched'])
+        .optional()
+        .describe('State that the unit has reached, in the terms of spec.desiredState.'),
+      machineName: z.string().optional().describe('Machine that currently holds the unit.'),
+      systemd: SystemdState.optional().describe('State of the unit as reported by systemd.'),
+      state: z
+        .strictObject({
+          machineName: z.string().optional().describe('Machine that stores the copy.'),
+          copyName: z.string().optional().describe('Name of the DataCopy, once that machine has reported it.'),
+          generation: z.int().optional().describe('Generation of the copy.'),
+          transferUID: z.string().optional().describe('UID of the VolumeTransfer that made the copy current.'),
+        })
+        .optional()
+        .describe('The current copy of the state directories. Empty if the unit has not created them yet.'),
+      hash: z.string().optional().describe('SHA-1 hash of the unit file on the machine.'),
+      fencingToken: z
+        .string()
+        .optional()
+        .describe(
+          'For an exclusive unit, the FLOTILLA_FENCING_TOKEN of the current holder. It is greater than that of every previous holder.',
+        ),
+      trigger: TriggerStatus.optional().describe('The active timer, socket or path Unit that starts this unit.'),
+      listens: UnitSockets.optional().describe('Sockets on which the processes of the unit are listening.'),
+      replicas: z.int().optional().describe('Number of instances that exist.'),
+      activeReplicas: z.int().optional().describe('Number of active instances, whether or not they are up to date.'),
+      readyReplicas: z
+        .int()
+        .optional()
+        .describe('Number of instances that are running and pass their readiness probe.'),
+      updatedReplicas: z.int().optional().describe('Number of instances that have the latest content.'),
+      desiredReplicas: z.int().optional().describe('Number of instances that should exist.'),
+      rollout: RolloutStatus.optional().describe('Progress of the unfinished rollout of a replicated or Global unit.'),
+      restart: RestartStatus.optional().describe('Latest rolling restart of a replicated or Global unit.'),
+      conditions: Conditions.optional().describe('Conditions of the unit, such as Scheduled, Active and Ready.'),
+      observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
+    })
+    .optional(),
+}
+
 export const Unit = defineKind({
   ...FLOTILLA,
   kind: 'Unit',
@@ -39,124 +151,7 @@ export const Unit = defineKind({
   scale: { specReplicasPath: '.spec.replicas', statusReplicasPath: '.status.replicas' },
   description: 'A systemd unit that runs on one machine, on every matching machine, or as several replicas.',
   selectableFields: ['spec.machineName', 'spec.desiredState', 'status.machineName', 'status.currentState'],
-  fields: {
-    spec: z.strictObject({
-      desiredState: z
-        .enum(['inactive', 'loaded', 'launched'])
-        .default('launched')
-        .describe(
-          'inactive: only stored. loaded: scheduled and installed on a machine, but not started. launched: started.',
-        ),
-      content: z
-        .string()
-        .max(MAX_CONTENT_BYTES)
-        .describe('Text of the systemd unit file. [X-Fleet] options are honored.'),
-      unitName: z.string().optional().describe('Name of the systemd unit on the machine. Defaults to metadata.name.'),
-      machineName: z
-        .string()
-        .optional()
-        .describe('Machine that the unit is assigned to. Normally set by the scheduler.'),
-      placement: Placement.optional().describe('Constraints and preferences for scheduling the unit.'),
-      replicas: z
-        .int()
-        .min(0)
-        .max(10_000)
-        .optional()
-        .describe('Number of instances to run. Each instance is a Unit owned by this one.'),
-      maxUnavailable: CountOrPercent.optional().describe(
-        'Maximum number or percentage of instances that may be unavailable during a rollout. Defaults to 1. 0 pauses the rollout.',
-      ),
-      minReadySeconds: z
-        .number()
-        .min(0)
-        .max(3_600)
-        .optional()
-        .describe('How long an instance must be ready before a rollout continues. Defaults to 0.5.'),
-      progressDeadlineSeconds: z
-        .int()
-        .min(1)
-        .max(604_800)
-        .optional()
-        .describe(
-          'How long a rollout or restart may make no progress before it reports ProgressDeadlineExceeded. Defaults to 600.',
-        ),
-      template: z
-        .strictObject({
-          labels: StringMap.optional().describe('Labels to set on each instance.'),
-          annotations: StringMap.optional().describe('Annotations to set on each instance.'),
-        })
-        .optional()
-        .describe('Metadata of the instances.'),
-      resources: Resources.optional().describe('Resource requests for the scheduler and resource limits for systemd.'),
-      environment: Environment.optional().describe(
-        'Environment variables, set literally or from ConfigMaps in the default namespace.',
-      ),
-      credentials: Credentials.optional().describe(
-        'systemd credentials (LoadCredential=) from Secrets in the default namespace.',
-      ),
-      dropIns: DropIns.optional().describe('Drop-in files that extend or override the unit file.'),
-      ports: Ports.optional().describe(
-        'Ports that the unit listens on. Services that select its labels route to them.',
-      ),
-      readinessProbe: Probe.optional().describe(
-        'Services route to the unit, and rollouts count it as available, only while this probe succeeds. Without a probe, the unit is ready while it is active.',
-      ),
-      failover: z
-        .enum(FAILOVER_MODES)
-        .default('reschedule')
-        .describe(
-          'Action when the machine is lost. reschedule: move the unit. exclusive: move it, but never run two copies at once. none: leave it assigned, and start it only where its state is.',
-        ),
-      disposableState: z
-        .boolean()
-        .optional()
-        .describe(
-          'If true, the unit may start with empty state directories, and the state that it leaves is no problem.',
-        ),
-    }),
-    status: z
-      .strictObject({
-        currentState: z
-          .enum(['inactive', 'loaded', 'launched'])
-          .optional()
-          .describe('State that the unit has reached, in the terms of spec.desiredState.'),
-        machineName: z.string().optional().describe('Machine that currently holds the unit.'),
-        systemd: SystemdState.optional().describe('State of the unit as reported by systemd.'),
-        state: z
-          .strictObject({
-            machineName: z.string().optional().describe('Machine that stores the copy.'),
-            copyName: z.string().optional().describe('Name of the DataCopy, once that machine has reported it.'),
-            generation: z.int().optional().describe('Generation of the copy.'),
-            transferUID: z.string().optional().describe('UID of the VolumeTransfer that made the copy current.'),
-          })
-          .optional()
-          .describe('The current copy of the state directories. Empty if the unit has not created them yet.'),
-        hash: z.string().optional().describe('SHA-1 hash of the unit file on the machine.'),
-        fencingToken: z
-          .string()
-          .optional()
-          .describe(
-            'For an exclusive unit, the FLOTILLA_FENCING_TOKEN of the current holder. It is greater than that of every previous holder.',
-          ),
-        trigger: TriggerStatus.optional().describe('The active timer, socket or path Unit that starts this unit.'),
-        listens: UnitSockets.optional().describe('Sockets on which the processes of the unit are listening.'),
-        replicas: z.int().optional().describe('Number of instances that exist.'),
-        activeReplicas: z.int().optional().describe('Number of active instances, whether or not they are up to date.'),
-        readyReplicas: z
-          .int()
-          .optional()
-          .describe('Number of instances that are running and pass their readiness probe.'),
-        updatedReplicas: z.int().optional().describe('Number of instances that have the latest content.'),
-        desiredReplicas: z.int().optional().describe('Number of instances that should exist.'),
-        rollout: RolloutStatus.optional().describe(
-          'Progress of the unfinished rollout of a replicated or Global unit.',
-        ),
-        restart: RestartStatus.optional().describe('Latest rolling restart of a replicated or Global unit.'),
-        conditions: Conditions.optional().describe('Conditions of the unit, such as Scheduled, Active and Ready.'),
-        observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
-      })
-      .optional(),
-  },
+  fields: () => FIELDS,
   columns: UNIT_COLUMNS,
   checkName: checkUnitName,
   applyDefaults: completeUnit,

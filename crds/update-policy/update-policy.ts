@@ -129,6 +129,190 @@ const Grant = z.strictObject({
     .describe('True if the machine runs an API server. Only one such machine is down at a time.'),
 })
 
+const FIELDS = {
+  spec: z.strictObject({
+    machineSelector: LabelSelector.optional().describe(
+      'Machines that the policy applies to. Defaults to all machines.',
+    ),
+    release: Release.optional().describe(
+      'System image to run. Takes precedence over channel. If neither is set, machines reboot when their package updates require it.',
+    ),
+    channel: Channel.optional().describe('Channel whose newest release the machines run.'),
+    strategy: Strategy.default('coordinated').describe(
+      'coordinated: drain and reboot within the limits of the policy. immediate: reboot without draining or waiting for a lock. off: never reboot. The locksmith names etcd-lock and best-effort mean coordinated, and reboot means immediate.',
+    ),
+    maxUnavailable: CountOrPercent.default(1).describe(
+      'Maximum number or percentage of machines that may be down at once.',
+    ),
+    groups: z
+      .array(
+        z.strictObject({
+          label: z.string().min(1).describe('Machine label whose values define the groups.'),
+          maxUnavailable: CountOrPercent.describe(
+            'Maximum number or percentage of machines in one group that may be down at once.',
+          ),
+        }),
+      )
+      .optional()
+      .describe('Additional limits for machines that share a label value, such as a rack.'),
+    spreadKey: z
+      .string()
+      .optional()
+      .describe('Machine label, such as zone. Machines with different values are never down at the same time.'),
+    windows: z
+      .array(Window)
+      .optional()
+      .describe('Maintenance windows in which machines may reboot. By default, they may reboot at any time.'),
+    blackouts: z
+      .array(Blackout)
+      .optional()
+      .describe('Periods in which no machine may reboot, even during a maintenance window.'),
+    stages: z
+      .array(Stage)
+      .optional()
+      .describe('Stages of the rollout, in order. Defaults to one machine, then 10%, 50% and all machines.'),
+    healthGates: z
+      .array(HealthGate)
+      .optional()
+      .describe(
+        'Health checks that a machine must pass after it reboots. Defaults to noFailedUnits and workloadsBack.',
+      ),
+    healthTimeout: Duration.optional().describe(
+      'Time after boot within which the machine must reach an API server and pass the health gates that have no timeout of their own. Defaults to 5m.',
+    ),
+    bootTries: z
+      .int()
+      .min(1)
+      .max(9)
+      .optional()
+      .describe(
+        'Number of attempts to boot a new image before the machine falls back to the previous one. Defaults to 3.',
+      ),
+    soak: Duration.optional().describe(
+      'How long a machine must be healthy before its reboot lock is released. Defaults to 1m.',
+    ),
+    probation: Duration.optional().describe(
+      'How long after its update a machine can still be rolled back. Defaults to 24h.',
+    ),
+    failureBudget: CountOrPercent.optional().describe(
+      'Number or percentage of machines that may fail before failureAction is taken. Defaults to 0.',
+    ),
+    failureAction: z
+      .enum(['halt', 'rollback', 'continue'])
+      .default('halt')
+      .describe(
+        'Action when failureBudget is exceeded: halt the rollout, roll back the updated machines, or continue.',
+      ),
+    drain: z
+      .strictObject({
+        timeout: Duration.optional().describe('Time allowed for the drain. Defaults to 10m.'),
+        onTimeout: z
+          .enum(['abort', 'force'])
+          .optional()
+          .describe(
+            'Action when the drain times out: abort (the default) cancels the reboot, and force reboots anyway.',
+          ),
+      })
+      .optional()
+      .describe('How units and pods are drained from a machine before it reboots.'),
+    limits: z
+      .strictObject({
+        bandwidth: z.string().optional().describe('Maximum download rate in bytes per second, for example 8M.'),
+        concurrentDownloads: z
+          .int()
+          .min(1)
+          .optional()
+          .describe('Maximum number of machines that download a release at once. Defaults to 10.'),
+        diskWrite: z.string().optional().describe('Maximum rate of writes to the inactive slot, in bytes per second.'),
+        weight: z
+          .int()
+          .min(1)
+          .max(10_000)
+          .optional()
+          .describe(
+            'CPU and I/O weight of the download and the installation. Other services have 100. Defaults to 20.',
+          ),
+      })
+      .optional()
+      .describe('Limits on the network, CPU and disk load that an update causes.'),
+    approvals: z
+      .array(z.string())
+      .optional()
+      .describe(
+        'Approvals that have been given. Add the value of status.awaiting.approval to let the rollout continue.',
+      ),
+    rebalance: z.boolean().optional().describe('If true, the fleet is rebalanced when a rollout ends.'),
+    paused: z.boolean().optional().describe('If true, no more reboot locks are granted. Reboots in progress complete.'),
+  }),
+  status: z
+    .strictObject({
+      phase: z
+        .string()
+        .optional()
+        .describe('Phase of the rollout, such as RollingOut, AwaitingApproval, Halted or Complete.'),
+      total: z.int().optional().describe('Number of machines that the policy applies to.'),
+      updated: z.int().optional().describe('Number of machines that are up to date.'),
+      failed: z.int().optional().describe('Number of machines whose update failed.'),
+      stage: z.string().optional().describe('Name of the current stage.'),
+      version: z
+        .string()
+        .optional()
+        .describe('Version that the machines should run, from spec.release or the channel.'),
+      release: z
+        .string()
+        .optional()
+        .describe('Release that the current stage rolls out: its version and, if specified, its digest.'),
+      channel: z
+        .strictObject({
+          url: z.string().describe('URL of the channel.'),
+          name: z.string().describe('Name of the channel.'),
+          serial: z.int().describe('Serial number of the index. An index with a lower one is refused.'),
+          release: Release.describe('Newest release of the channel.'),
+        })
+        .optional()
+        .describe('The last index that was accepted from spec.channel.'),
+      wellSince: z
+        .string()
+        .optional()
+        .describe('Time since which all machines of the current stage have been healthy.'),
+      holders: z.array(z.string()).optional().describe('Holders of the reboot locks.'),
+      grants: z.array(Grant).optional().describe('Details of the reboot locks.'),
+      upgradeLockID: z.string().optional().describe('Set while an Upgrade keeps new reboot locks from being granted.'),
+      turnSeconds: z
+        .array(z.int())
+        .optional()
+        .describe(
+          'Durations of the most recent reboots. No lock is granted if a reboot that long would outlast the maintenance window.',
+        ),
+      awaiting: z
+        .strictObject({
+          approval: z.string().describe('Value to add to spec.approvals.'),
+          message: z.string().describe('Human-readable description of what needs approval.'),
+        })
+        .optional()
+        .describe('The approval that the rollout is waiting for.'),
+      blocked: z
+        .array(
+          z.strictObject({
+            version: z.string().describe('Version of the release.'),
+            sha256: z.string().optional().describe('SHA-256 digest of the release bundle.'),
+            reason: z.string().describe('Why the release is blocked.'),
+            source: z
+              .string()
+              .optional()
+              .describe('Set if machines refused the bundle: its URL and settings. Changing them lifts the block.'),
+          }),
+        )
+        .optional()
+        .describe('Releases that are no longer assigned to any machine.'),
+      rebalancePending: z.boolean().optional().describe('True from the first reboot until the rebalance.'),
+      haltedReason: z.string().optional().describe('Why the rollout is halted. Unset unless it is halted.'),
+      conditions: Conditions.optional().describe('Conditions of the rollout, such as Progressing and Complete.'),
+      observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
+    })
+    .optional(),
+}
+
 export const UpdatePolicy = defineKind({
   ...FLOTILLA,
   kind: 'UpdatePolicy',
@@ -137,198 +321,7 @@ export const UpdatePolicy = defineKind({
   scope: 'Cluster',
   status: true,
   description: 'The system release that a group of machines should run, and the rules for rolling it out.',
-  fields: {
-    spec: z.strictObject({
-      machineSelector: LabelSelector.optional().describe(
-        'Machines that the policy applies to. Defaults to all machines.',
-      ),
-      release: Release.optional().describe(
-        'System image to run. Takes precedence over channel. If neither is set, machines reboot when their package updates require it.',
-      ),
-      channel: Channel.optional().describe('Channel whose newest release the machines run.'),
-      strategy: Strategy.default('coordinated').describe(
-        'coordinated: drain and reboot within the limits of the policy. immediate: reboot without draining or waiting for a lock. off: never reboot. The locksmith names etcd-lock and best-effort mean coordinated, and reboot means immediate.',
-      ),
-      maxUnavailable: CountOrPercent.default(1).describe(
-        'Maximum number or percentage of machines that may be down at once.',
-      ),
-      groups: z
-        .array(
-          z.strictObject({
-            label: z.string().min(1).describe('Machine label whose values define the groups.'),
-            maxUnavailable: CountOrPercent.describe(
-              'Maximum number or percentage of machines in one group that may be down at once.',
-            ),
-          }),
-        )
-        .optional()
-        .describe('Additional limits for machines that share a label value, such as a rack.'),
-      spreadKey: z
-        .string()
-        .optional()
-        .describe('Machine label, such as zone. Machines with different values are never down at the same time.'),
-      windows: z
-        .array(Window)
-        .optional()
-        .describe('Maintenance windows in which machines may reboot. By default, they may reboot at any time.'),
-      blackouts: z
-        .array(Blackout)
-        .optional()
-        .describe('Periods in which no machine may reboot, even during a maintenance window.'),
-      stages: z
-        .array(Stage)
-        .optional()
-        .describe('Stages of the rollout, in order. Defaults to one machine, then 10%, 50% and all machines.'),
-      healthGates: z
-        .array(HealthGate)
-        .optional()
-        .describe(
-          'Health checks that a machine must pass after it reboots. Defaults to noFailedUnits and workloadsBack.',
-        ),
-      healthTimeout: Duration.optional().describe(
-        'Time after boot within which the machine must reach an API server and pass the health gates that have no timeout of their own. Defaults to 5m.',
-      ),
-      bootTries: z
-        .int()
-        .min(1)
-        .max(9)
-        .optional()
-        .describe(
-          'Number of attempts to boot a new image before the machine falls back to the previous one. Defaults to 3.',
-        ),
-      soak: Duration.optional().describe(
-        'How long a machine must be healthy before its reboot lock is released. Defaults to 1m.',
-      ),
-      probation: Duration.optional().describe(
-        'How long after its update a machine can still be rolled back. Defaults to 24h.',
-      ),
-      failureBudget: CountOrPercent.optional().describe(
-        'Number or percentage of machines that may fail before failureAction is taken. Defaults to 0.',
-      ),
-      failureAction: z
-        .enum(['halt', 'rollback', 'continue'])
-        .default('halt')
-        .describe(
-          'Action when failureBudget is exceeded: halt the rollout, roll back the updated machines, or continue.',
-        ),
-      drain: z
-        .strictObject({
-          timeout: Duration.optional().describe('Time allowed for the drain. Defaults to 10m.'),
-          onTimeout: z
-            .enum(['abort', 'force'])
-            .optional()
-            .describe(
-              'Action when the drain times out: abort (the default) cancels the reboot, and force reboots anyway.',
-            ),
-        })
-        .optional()
-        .describe('How units and pods are drained from a machine before it reboots.'),
-      limits: z
-        .strictObject({
-          bandwidth: z.string().optional().describe('Maximum download rate in bytes per second, for example 8M.'),
-          concurrentDownloads: z
-            .int()
-            .min(1)
-            .optional()
-            .describe('Maximum number of machines that download a release at once. Defaults to 10.'),
-          diskWrite: z
-            .string()
-            .optional()
-            .describe('Maximum rate of writes to the inactive slot, in bytes per second.'),
-          weight: z
-            .int()
-            .min(1)
-            .max(10_000)
-            .optional()
-            .describe(
-              'CPU and I/O weight of the download and the installation. Other services have 100. Defaults to 20.',
-            ),
-        })
-        .optional()
-        .describe('Limits on the network, CPU and disk load that an update causes.'),
-      approvals: z
-        .array(z.string())
-        .optional()
-        .describe(
-          'Approvals that have been given. Add the value of status.awaiting.approval to let the rollout continue.',
-        ),
-      rebalance: z.boolean().optional().describe('If true, the fleet is rebalanced when a rollout ends.'),
-      paused: z
-        .boolean()
-        .optional()
-        .describe('If true, no more reboot locks are granted. Reboots in progress complete.'),
-    }),
-    status: z
-      .strictObject({
-        phase: z
-          .string()
-          .optional()
-          .describe('Phase of the rollout, such as RollingOut, AwaitingApproval, Halted or Complete.'),
-        total: z.int().optional().describe('Number of machines that the policy applies to.'),
-        updated: z.int().optional().describe('Number of machines that are up to date.'),
-        failed: z.int().optional().describe('Number of machines whose update failed.'),
-        stage: z.string().optional().describe('Name of the current stage.'),
-        version: z
-          .string()
-          .optional()
-          .describe('Version that the machines should run, from spec.release or the channel.'),
-        release: z
-          .string()
-          .optional()
-          .describe('Release that the current stage rolls out: its version and, if specified, its digest.'),
-        channel: z
-          .strictObject({
-            url: z.string().describe('URL of the channel.'),
-            name: z.string().describe('Name of the channel.'),
-            serial: z.int().describe('Serial number of the index. An index with a lower one is refused.'),
-            release: Release.describe('Newest release of the channel.'),
-          })
-          .optional()
-          .describe('The last index that was accepted from spec.channel.'),
-        wellSince: z
-          .string()
-          .optional()
-          .describe('Time since which all machines of the current stage have been healthy.'),
-        holders: z.array(z.string()).optional().describe('Holders of the reboot locks.'),
-        grants: z.array(Grant).optional().describe('Details of the reboot locks.'),
-        upgradeLockID: z
-          .string()
-          .optional()
-          .describe('Set while an Upgrade keeps new reboot locks from being granted.'),
-        turnSeconds: z
-          .array(z.int())
-          .optional()
-          .describe(
-            'Durations of the most recent reboots. No lock is granted if a reboot that long would outlast the maintenance window.',
-          ),
-        awaiting: z
-          .strictObject({
-            approval: z.string().describe('Value to add to spec.approvals.'),
-            message: z.string().describe('Human-readable description of what needs approval.'),
-          })
-          .optional()
-          .describe('The approval that the rollout is waiting for.'),
-        blocked: z
-          .array(
-            z.strictObject({
-              version: z.string().describe('Version of the release.'),
-              sha256: z.string().optional().describe('SHA-256 digest of the release bundle.'),
-              reason: z.string().describe('Why the release is blocked.'),
-              source: z
-                .string()
-                .optional()
-                .describe('Set if machines refused the bundle: its URL and settings. Changing them lifts the block.'),
-            }),
-          )
-          .optional()
-          .describe('Releases that are no longer assigned to any machine.'),
-        rebalancePending: z.boolean().optional().describe('True from the first reboot until the rebalance.'),
-        haltedReason: z.string().optional().describe('Why the rollout is halted. Unset unless it is halted.'),
-        conditions: Conditions.optional().describe('Conditions of the rollout, such as Progressing and Complete.'),
-        observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
-      })
-      .optional(),
-  },
+  fields: () => FIELDS,
   check: checkUpdatePolicy,
   columns: [
     { name: 'Strategy', type: 'string', jsonPath: '.spec.strategy', description: 'How reboots are coordinated.' },

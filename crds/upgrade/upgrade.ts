@@ -94,7 +94,7 @@ export const Upgrade = defineKind({
   scope: 'Cluster',
   status: true,
   description: 'The rollout of a package of Flotilla to the Debian hosts. "flotilla upgrade" writes it.',
-  fields: { spec: Spec, status: Status.optional() },
+  fields: () => ({ spec: Spec, status: Status.optional() }),
   columns: [
     { name: 'Version', type: 'string', jsonPath: '.spec.version', description: 'Version of the packages.' },
     { name: 'Phase', type: 'string', jsonPath: '.status.phase', description: 'Phase of the rollout.' },

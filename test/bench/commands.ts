@@ -7,27 +7,28 @@ import { newKubectl } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle, DEFAULT_DIST, INSTALLED_FLAGS, withBuild } from './flotilla/bundle.ts'
 import { startBenchFleet } from './flotilla/running.ts'
-import { atMost, type Benchmark, type Goal } from './harness/figure.ts'
+import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { median } from './harness/statistics.ts'
 
 interface Case {
   readonly line: string
-  readonly hasPeer?: boolean
-  /** For the ratio to kubectl. */
-  readonly goal?: Goal
+  /** The arguments of kubectl. */
+  readonly peerLine: string
 }
 
+const PEER_GET = 'get namespaces'
 const CASES: readonly Case[] = [
-  { line: 'apply -f settings.json', hasPeer: true },
-  { line: 'get namespaces', hasPeer: true, goal: atMost(2) },
+  { line: 'apply -f settings.json', peerLine: 'apply -f settings.json' },
+  { line: 'get namespaces', peerLine: PEER_GET },
   // This kind needs discovery.
-  { line: 'get clusterroles', hasPeer: true, goal: atMost(2) },
-  { line: 'status' },
-  { line: '__complete -- get namespaces d' },
-  // It has no precompiled bundle.
-  { line: 'token list' },
+  { line: 'get clusterroles', peerLine: 'get clusterroles' },
+  ...['status', 'volume list', 'machine list', 'token list', '__complete -- get namespaces d'].map((line) => ({
+    line,
+    peerLine: PEER_GET,
+  })),
 ]
+const RATIO_GOAL = atMost(2)
 
 const SETTINGS = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'settings' }, data: { color: 'blue' } }
 /** The median ignores the first call, which fills the caches. */
@@ -49,25 +50,28 @@ export const commands: Benchmark = {
     const figures = await rounds(quick ? 1 : 3, 0, async (collect) => {
       for (const each of CASES) await measure(collect, each, flotilla, home)
     })
-    const notes = [`each run is the median of ${CALLS_PER_ROUND} calls`]
+    const notes = [
+      `each run is the median of ${CALLS_PER_ROUND} calls`,
+      `a command that kubectl lacks is compared with "${PEER_GET}"`,
+    ]
     if (!newKubectl()) notes.push('no kubectl 1.34 or newer is on PATH')
     return { figures, notes }
   },
 }
 
 async function measure(collect: Collector, each: Case, flotilla: string, home: string): Promise<void> {
-  const { line, hasPeer, goal } = each
-  const kubectl = hasPeer ? newKubectl() : undefined
+  const { line, peerLine } = each
+  const kubectl = newKubectl()
   const ownMs: number[] = []
   const peerMs: number[] = []
   for (let call = 0; call < CALLS_PER_ROUND; call++) {
     ownMs.push(await timeCommand(flotilla, line, home))
-    if (kubectl) peerMs.push(await timeCommand(kubectl, line, home))
+    if (kubectl) peerMs.push(await timeCommand(kubectl, peerLine, home))
   }
   collect.add('flotilla', line, 'ms', median(ownMs))
   if (!kubectl) return
   collect.add('kubectl', line, 'ms', median(peerMs))
-  collect.add('flotilla ÷ kubectl', line, '×', median(ownMs) / median(peerMs), goal)
+  collect.add('flotilla ÷ kubectl', line, '×', median(ownMs) / median(peerMs), RATIO_GOAL)
 }
 
 /** The shell takes the time, because forking this large process would add the same delay to both sides of a ratio. */

@@ -10,7 +10,7 @@ import { type Collector, rounds } from './harness/rounds.ts'
 import { runLoad } from './load/run.ts'
 
 const TOGETHER_MB = atMost(200)
-const AGENT_MB = atMost(90)
+const AGENT_MB = atMost(80)
 const MACHINES = ['m1', 'm2', 'm3']
 const OBJECTS = 10_000
 

@@ -133,17 +133,8 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
     'bin/up',
   ],
   'bin/root-command.ts': ['lib', 'bin/cli', 'bin/daemons'],
-  'bin/precompiled': [
-    'bin/apply',
-    'bin/cli',
-    'bin/completion',
-    'bin/compose',
-    'bin/daemons',
-    'bin/production',
-    'bin/program.ts',
-    'bin/root-command.ts',
-  ],
-  'bin/flotilla.ts': ['bin/main.ts', 'bin/precompiled'],
+  'bin/loader': [],
+  'bin/flotilla.ts': ['bin/loader'],
   'bin/main.ts': ['lib', 'bin/cli/terminal', 'bin/daemons', 'bin/program.ts'],
   // The reference pages are generated from the kinds, the metrics, the commands and the keys of Compose files.
   'bin/scripts': [

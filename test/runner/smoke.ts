@@ -25,6 +25,8 @@ export const SMOKE_FILES: Readonly<Record<string, readonly string[]>> = {
   os: ['local-changes'],
   pods: ['pods'],
   policies: ['workload-cache'],
+  // Its files start several daemons, or compile the whole program.
+  program: [],
   proxy: ['proxies'],
   rauc: ['channels'],
   // Its only file downloads kubectl.

@@ -50,7 +50,7 @@ function addTop(program: Command, io: Io): void {
   ])
 }
 
-export function addJournal(program: Command, io: Io): void {
+function addJournal(program: Command, io: Io): void {
   const command = withKubeconfig(
     program.command('journal').alias('logs').description('show the logs of units, pods and machines, merged by time'),
   )

@@ -24,7 +24,7 @@ const DeviceClass = defineBuiltIn({
   scope: 'Cluster',
   generation: true,
   description: 'A category of devices that claims can request. Stored, but not used.',
-  fields: { spec: DeviceClassSpec },
+  fields: () => ({ spec: DeviceClassSpec }),
   columns: [AGE],
   check: ({ spec }) => checkDeviceClassSpec(spec, ['spec']),
 })
@@ -36,7 +36,7 @@ const ResourceClaim = defineBuiltIn({
   scope: 'Namespaced',
   status: true,
   description: 'A request for devices. Stored, but never allocated.',
-  fields: { spec: ResourceClaimSpec, status: ResourceClaimStatus.optional() },
+  fields: () => ({ spec: ResourceClaimSpec, status: ResourceClaimStatus.optional() }),
   columns: [cell('State', '.status', 'Whether the claim is allocated and reserved.', stateText), AGE],
   applyDefaults: (object) => {
     applyClaimDefaults(object.spec)
@@ -73,7 +73,7 @@ const ResourceClaimTemplate = defineBuiltIn({
   plural: 'resourceclaimtemplates',
   scope: 'Namespaced',
   description: 'A template for the ResourceClaims of pods. Stored, but no claim is created from it.',
-  fields: { spec: z.strictObject({ metadata: ObjectMeta.optional(), spec: ResourceClaimSpec }) },
+  fields: () => ({ spec: z.strictObject({ metadata: ObjectMeta.optional(), spec: ResourceClaimSpec }) }),
   columns: [AGE],
   applyDefaults: ({ spec }) => applyClaimDefaults(recordAt(spec, 'spec')),
   check: (object, previous) => [
@@ -90,7 +90,7 @@ const ResourceSlice = defineBuiltIn({
   generation: true,
   description: 'Devices that a driver offers. Stored, but not used.',
   selectableFields: ['spec.nodeName', 'spec.driver'],
-  fields: { spec: ResourceSliceSpec },
+  fields: () => ({ spec: ResourceSliceSpec }),
   columns: [
     cell('Node', '.spec.nodeName', 'Node that has the devices.', (object) => recordAt(object, 'spec')?.nodeName),
     cell('Driver', '.spec.driver', 'Name of the driver.', (object) => recordAt(object, 'spec')?.driver),

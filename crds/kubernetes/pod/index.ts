@@ -71,7 +71,7 @@ export const Pod = defineBuiltIn({
     if (!spec.nodeName || status.phase === 'Succeeded' || status.phase === 'Failed') return 0
     return requested ?? spec.terminationGracePeriodSeconds ?? GRACE_SECONDS
   },
-  fields: { spec: PodSpec, status: PodStatus.optional() },
+  fields: () => ({ spec: PodSpec, status: PodStatus.optional() }),
   columns: POD_COLUMNS,
   applyDefaults: completePod,
   resolveRelated: (pod, related) => admitPriority(pod, related) ?? admitServiceAccount(pod, related),

@@ -127,7 +127,7 @@ export const PodTemplate = defineBuiltIn({
   returnsDeletedObject: true,
   description: 'A reusable template for creating pods.',
   storedOnly: 'is stored, but no built-in controller creates pods from it',
-  fields: { template: PodTemplateSpec.optional() },
+  fields: () => ({ template: PodTemplateSpec.optional() }),
   columns: [
     ...TEMPLATE_COLUMNS.map((column) => ({ ...column, priority: 0 })),
     {

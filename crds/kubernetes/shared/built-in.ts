@@ -6,7 +6,7 @@ import { isRecord } from '../../kind/record.ts'
 import { FIELD_TABLES, warnAboutIgnoredFields } from '../fields/index.ts'
 
 export type BuiltInOptions<Shape extends z.ZodRawShape> = Omit<KindOptions, 'fields' | 'builtIn'> & {
-  readonly fields: Shape
+  readonly fields: () => Shape
   /** For a kind that is stored but not acted on: the warning that follows the kind's name. */
   readonly storedOnly?: string
 }
@@ -17,12 +17,14 @@ export type BuiltInOptions<Shape extends z.ZodRawShape> = Omit<KindOptions, 'fie
  */
 export function defineBuiltIn<const Shape extends z.ZodRawShape>(options: BuiltInOptions<Shape>): Kind<Shape> {
   const { storedOnly, ...rest } = options
-  const table = FIELD_TABLES.get(options.kind)
-  const warn: Kind['warn'] = (object, previous) => [
-    ...(storedOnly === undefined ? [] : [`${options.kind} ${storedOnly}`]),
-    ...(table === undefined ? [] : warnAboutIgnoredFields(table, object)),
-    ...(options.warn?.(object, previous) ?? []),
-  ]
+  const warn: Kind['warn'] = (object, previous) => {
+    const table = FIELD_TABLES.get(options.kind)
+    return [
+      ...(storedOnly === undefined ? [] : [`${options.kind} ${storedOnly}`]),
+      ...(table === undefined ? [] : warnAboutIgnoredFields(table, object)),
+      ...(options.warn?.(object, previous) ?? []),
+    ]
+  }
   return defineKind({ generation: false, unconditionalUpdate: true, ...rest, warn, builtIn: true })
 }
 

@@ -1,6 +1,6 @@
 /**
  * A program that prints the manifest of a tree. Synchronous calls read small files several times as fast as the thread
- * pool does, but would block the agent. Import this module only dynamically, so that the bundle keeps it in its own file.
+ * pool does, but would block the agent. Import this module only dynamically, so that a test bundle keeps it in one file.
  */
 import { createCipheriv, createHash } from 'node:crypto'
 import {
@@ -13,12 +13,11 @@ import {
   readlinkSync,
   readSync,
 } from 'node:fs'
-import { fileURLToPath } from 'node:url'
 import { absolutePath, readAttributes, type TreePath } from './file-queries.ts'
 import { writeListing } from './listing.ts'
 import type { ManifestEntry, ManifestOptions } from './manifest.ts'
 
-export const PROGRAM_PATH = fileURLToPath(import.meta.url)
+export const PROGRAM_PATH = import.meta.filename
 
 interface FoundEntry {
   readonly path: TreePath

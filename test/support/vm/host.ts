@@ -79,14 +79,11 @@ export function vmTest(title: string, run: () => Promise<void>): void {
   test.run()
 }
 
-/** Discards the images of another build. The names of the chunks in dist/ contain their hashes. */
+/** Discards the images of another build. */
 function prepareHome(): void {
-  const hash = createHash('sha256').update(
-    readdirSync(join(ROOT, 'dist'))
-      .filter((name) => name.endsWith('.js'))
-      .toSorted()
-      .join(),
-  )
+  const hash = createHash('sha256')
+  for (const name of readdirSync(join(ROOT, 'dist')).toSorted())
+    if (name.endsWith('.js')) hash.update(readFileSync(join(ROOT, 'dist', name)))
   for (const directory of ['bin/os/files', 'bin/install/files'])
     for (const name of readdirSync(join(ROOT, directory), { recursive: true, encoding: 'utf8' }).toSorted())
       if (statSync(join(ROOT, directory, name)).isFile()) hash.update(readFileSync(join(ROOT, directory, name)))

@@ -16,7 +16,7 @@ const KIND = defineKind({
   plural: 'things',
   scope: 'Cluster',
   description: 'A thing.',
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       byName: z.array(Element).meta(keyed('name')).optional(),
       byBoth: z.array(Element).meta(keyed('name', 'port')).optional(),
@@ -24,7 +24,7 @@ const KIND = defineKind({
       plain: z.array(z.string()).optional(),
       map: z.record(z.string(), z.array(z.string()).meta({ 'x-kubernetes-list-type': 'set' })).optional(),
     }),
-  },
+  }),
   columns: [],
 })
 

@@ -19,7 +19,7 @@ const THING = defineKind({
   scope: 'Cluster',
   description: 'A thing.',
   columns: [],
-  fields: {
+  fields: () => ({
     spec: z.strictObject({
       text: z.string().min(2).max(4).optional(),
       count: z.int().min(1).max(9).optional(),
@@ -34,7 +34,7 @@ const THING = defineKind({
       flag: z.boolean().optional(),
       needed: z.string().optional(),
     }),
-  },
+  }),
   check: (object) =>
     (object.spec as { needed?: string }).needed === 'bad'
       ? [

@@ -1,18 +1,18 @@
 // deadline: 60 s
 import { once } from 'node:events'
-import { existsSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
-import { BUNDLED_COMMANDS, findBundle } from '../../../bin/precompiled/bundles.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { createLauncher } from '../../support/builds/launcher.ts'
 import { type Finished, runProcess } from '../../support/processes/process.ts'
 import { BUNDLE } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { createRecorder } from './daemons.ts'
 
 const test = suite('the start of a command')
 const GET = ['get', 'namespace', 'default', '-o', 'name']
@@ -32,36 +32,27 @@ test.before(async () => {
 })
 test.after(() => server[Symbol.asyncDispose]())
 
-test('the verb selects the bundle, also after options', () => {
-  assert.is(findBundle(['-n', 'get', '--kubeconfig=apply', 'logs', 'web']), 'status')
-  for (const words of [[], ['-n'], ['--help', 'get'], ['volume', 'get']]) assert.is(findBundle(words), undefined)
-})
-
-test('every bundled command starts from its code cache', async () => {
-  for (const verb of Object.values(BUNDLED_COMMANDS).flat()) {
-    const { stdout, stderr } = await run([launcher, verb, '--help'])
+test('every command starts from the code cache', async () => {
+  for (const verb of ['get', 'apply', 'logs', 'volume', 'notify']) {
+    const { stdout, stderr } = await run([launcher, '-n', 'get', '--kubeconfig=apply', verb, '--help'])
     assert.match(stdout, new RegExp(`^Usage: flotilla \\S*${verb}`))
     assert.is(stderr, '')
   }
 })
 
-test('completion and commands without a bundle work from the snapshot', async () => {
+test('completion and help know all commands', async () => {
   assert.match((await run([launcher, '__complete', '--', 'get', 'namespace', 'def'])).stdout, /^default$/m)
+  assert.match((await run([launcher, 'help', 'notify'])).stdout, /^Usage: flotilla notify/)
   assert.match((await run([launcher, 'version'])).stdout, /server/i)
 })
 
 test('get evaluates only the packages that it needs', async () => {
-  const directory = tempDir()
-  await run([process.execPath, BUNDLE, ...GET], { NODE_V8_COVERAGE: directory })
-  const coverage = readFileSync(join(directory, readdirSync(directory)[0] ?? ''), 'utf8')
-  const scripts: { functions: { functionName: string; ranges: { count: number }[] }[] }[] = JSON.parse(coverage).result
-  const called = scripts.flatMap(({ functions }) => functions).filter(({ ranges }) => ranges[0]?.count)
-  // esbuild wraps each module in a function that is named after its path.
-  const packages = new Set(called.flatMap(({ functionName }) => /node_modules\/([^/]+)/.exec(functionName)?.[1] ?? []))
-  // It maintains the list of servers in a user's kubeconfig.
-  packages.delete('yaml')
-  assert.equal([...packages].toSorted(), ['@kubernetes', 'commander', 'js-yaml', 'undici'])
-  assert.not.match(coverage, '"node:http2"')
+  const { program, env, read } = createRecorder()
+  await run([...program, ...GET], env)
+  const packages = read().modules.flatMap((path) => /^packages\/(?!chunk-)(.+)\.js$/.exec(path)?.[1] ?? [])
+  // yaml maintains the list of servers in a user's kubeconfig.
+  const others = packages.filter((name) => name !== 'yaml')
+  assert.equal(others.toSorted(), ['@kubernetes+client-node', 'commander', 'undici'])
 })
 
 test('get makes its requests on one connection, here through a SOCKS proxy that is loaded on demand', async () => {
@@ -88,9 +79,9 @@ test('get makes its requests on one connection, here through a SOCKS proxy that 
 
 test('a changed bundle, a damaged cache, another CPU or a missing snapshot only costs time', async () => {
   const own = await createLauncher(dirname(BUNDLE))
-  const bundle = join(own, '../dist/precompiled-get.js')
+  const bundle = join(own, '../dist/modules.js')
   const source = readFileSync(bundle, 'utf8')
-  writeFileSync(bundle, source.replace('label selector', 'LABEL SELECTOR'))
+  writeFileSync(bundle, source.replaceAll('label selector', 'LABEL SELECTOR'))
   assert.match((await run([own, 'get', '--help'])).stdout, 'LABEL SELECTOR')
 
   writeFileSync(bundle, source)
