@@ -55,6 +55,8 @@ export const FILE_FOOTPRINTS: Readonly<Record<string, Footprint>> = {
   'test/faults/failover/half-dead.test.ts': 'host',
   // It limits the time without an order, and floods the disk that other steps would share.
   'test/faults/small-hosts/workloads.test.ts': 'host',
+  // It counts the OOM kills of the whole host.
+  'test/faults/small-hosts/one-gibibyte.test.ts': 'host',
   // Its fleet must get all of the little CPU time that the test grants.
   'test/faults/slow-host.test.ts': 'host',
   'test/faults/thirty-machines.test.ts': 'host',

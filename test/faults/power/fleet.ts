@@ -85,8 +85,8 @@ async function openFleet(
   }
 }
 
-async function createHosts(fleet: PowerFleet): Promise<void> {
-  await Promise.all(HOSTS.map((name) => fleet.createHost(name)))
+async function createHosts(fleet: PowerFleet, names: readonly string[] = HOSTS): Promise<void> {
+  await Promise.all(names.map((name) => fleet.createHost(name)))
 }
 
 async function install(fleet: PowerFleet, leaseS: number): Promise<void> {
@@ -118,8 +118,8 @@ async function cloneInstalled(fleet: PowerFleet, leaseS: number): Promise<void> 
 }
 
 /** Fresh hosts and the package, before `machine init`. Without a size, each may use all of the test's host. */
-export function openPowerHosts(size?: HostSize): Promise<PowerFleet> {
-  return openFleet('ext4', createHosts, size)
+export function openPowerHosts(size?: HostSize, names: readonly string[] = HOSTS): Promise<PowerFleet> {
+  return openFleet('ext4', (fleet) => createHosts(fleet, names), size)
 }
 
 /**

@@ -13,7 +13,7 @@ function flotillaObject(kind: string, name: string, spec: object, labels = {}): 
   return { apiVersion: 'flotilla.dev/v1', kind, metadata: { name, labels }, spec }
 }
 
-function buildRoute(name: SubjectName): object[] {
+export function buildRoute(name: SubjectName): object[] {
   const ports = [{ port: 80, targetPort: PORTS[name] }]
   const rules = [ruleOf(hostNameOf(name), pathTo(name))]
   return [
