@@ -2,7 +2,7 @@
  * Reads dist/modules.js. Its first line is a comment with the index. The source of each module follows, and then a
  * comment with a compressed copy of each module that a daemon can reach.
  */
-import { openSync, readSync } from 'node:fs'
+import { fstatSync, openSync, readSync } from 'node:fs'
 
 /** A module's position in the index. The entry point is the first. */
 export type ModuleId = number
@@ -31,13 +31,16 @@ const PREFIX_BYTES = '//'.length + LENGTH_DIGITS
 export function openModuleFile(directory: string): ModuleFile {
   const path = `${directory}/modules.js`
   const file = openSync(path, 'r')
+  const damaged = `${path} is damaged: reinstall Flotilla`
   const read = (position: number, length: number): Buffer => {
     const bytes = readRange(file, position, length)
-    if (bytes.length < length) throw new Error(`${path} is incomplete: reinstall Flotilla`)
+    if (bytes.length < length) throw new Error(damaged)
     return bytes
   }
   const indexBytes = Number(read('//'.length, LENGTH_DIGITS).toString())
   const index: ModuleIndex = JSON.parse(read(PREFIX_BYTES, indexBytes).toString())
+  const expectedSize = PREFIX_BYTES + indexBytes + (index.compressedOffsets.at(-1) ?? 0) + '\n'.length
+  if (fstatSync(file).size !== expectedSize) throw new Error(damaged)
   const readPart = (offsets: readonly number[], id: ModuleId): Buffer => {
     const [start = 0, end = 0] = offsets.slice(id, id + 2)
     return read(PREFIX_BYTES + indexBytes + start, end - start)

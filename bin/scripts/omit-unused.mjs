@@ -14,7 +14,7 @@ const omitted = (feature) => `() => { throw new Error('${feature} are not bundle
 
 /**
  * Replacements for modules that would load unused code into every daemon. Importing a name that a replaced index omits
- * fails the build.
+ * fails test/integration/program/first-use.test.ts.
  */
 const REPLACED = [
   // Only needed to build images: gRPC and protobuf.

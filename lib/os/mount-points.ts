@@ -16,15 +16,19 @@ export interface Mount {
 }
 
 const MAX_LINKS = 40
+const MOUNT_POINT_FIELD = 4
 
 function unescapePath(path: string): string {
   return path.replace(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)))
 }
 
+async function readMountLines(): Promise<string[]> {
+  return (await readFile('/proc/self/mountinfo', 'utf8')).split('\n').filter(Boolean)
+}
+
 /** The mounts that this process sees, oldest first. */
 export async function listMounts(): Promise<Mount[]> {
-  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n').filter(Boolean)
-  const entries = lines.map((line) => {
+  const entries = (await readMountLines()).map((line) => {
     const [id, parentID, device, root = '', mountPoint = '', options = '', ...rest] = line.split(' ')
     const [type = '', source = '', superOptions = ''] = rest.slice(rest.indexOf('-') + 1)
     const details = { type, source, isReadOnly: options.startsWith('ro'), superOptions: superOptions.split(',') }
@@ -57,9 +61,11 @@ export async function resolveLinks(path: string, linksLeft = MAX_LINKS): Promise
   return target === undefined || linksLeft === 0 ? entry : resolveLinks(resolve(parent, target), linksLeft - 1)
 }
 
-/** The mount points that this process sees. */
+/** The mount points that this process sees. Cheaper than `listMounts`, because the disk checks call it every second. */
 export async function listMountPoints(): Promise<string[]> {
-  return (await listMounts()).map(({ mountPoint }) => mountPoint)
+  return (await readMountLines()).map((line) =>
+    unescapePath(line.split(' ', MOUNT_POINT_FIELD + 1)[MOUNT_POINT_FIELD] ?? ''),
+  )
 }
 
 /** The innermost mount point that contains `path`, which must have no symbolic links. */

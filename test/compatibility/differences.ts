@@ -44,5 +44,17 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       failure: '"ClaimFiles"',
       reason: 'The list of the features of the server has more entries.',
     },
+    {
+      path: 'test/integration/cli/startup.test.ts',
+      test: 'a changed bundle, a damaged cache, another CPU or a missing snapshot only costs time',
+      failure: 'precompiled-get.js',
+      reason: 'It edits an internal file of the build. One file now has the modules of all commands.',
+    },
+    {
+      path: 'test/integration/cli/startup.test.ts',
+      test: 'get evaluates only the packages that it needs',
+      failure: '@kubernetes',
+      reason: 'It infers the packages from the names of internal functions, which the build no longer has.',
+    },
   ],
 }

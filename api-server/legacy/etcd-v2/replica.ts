@@ -48,7 +48,7 @@ export class Replica {
   #applied: Revision = 0n
   /** Called after changes have been applied to the tree. */
   onApplied: ((entries: readonly Entry[] | 'everything') => void) | undefined
-  /** Likewise, for the background work. */
+  /** Called after the tree or the checkpoint has changed. */
   onChange: (() => void) | undefined
   /** Watch events received during a local commit. They most likely belong to that commit. */
   #bufferedEvents: (readonly Event[])[] | undefined
@@ -232,6 +232,7 @@ export class Replica {
     if (revision <= this.checkpoint.revision) return
     this.checkpoint = { index, loggedBytes: this.#head.loggedBytes, revision }
     for (const [key, changed] of this.dirty) if (changed <= index) this.dirty.delete(key)
+    this.onChange?.()
   }
 }
 

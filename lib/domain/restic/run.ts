@@ -61,7 +61,6 @@ const STALE_LISTING =
 const UNLOCK_FAILED = /error while unlocking|Remove\(<lock\//
 const CHECK_ACCESS = 'check the URL, the credentials and the network'
 const FAILURES: readonly (readonly [reason: string, pattern: RegExp, advice: string])[] = [
-  ['NotInstalled', /failed to execute restic/, `restic is not installed; ${installAdvice('restic')}`],
   ['WrongKey', /wrong password/, 'the repository was created with another key; use that key, or another location'],
   [
     'Locked',
@@ -242,10 +241,18 @@ function monitor(child: ChildProcessWithoutNullStreams, options: ResticOptions, 
 
 function explain(repository: Repository, lines: readonly string[]): ResticError {
   const text = redact(lines.join('\n'), repository)
-  const [reason = 'Failed', , advice = 'restic failed'] = FAILURES.find(([, pattern]) => pattern.test(text)) ?? []
+  const { reason, advice } = classifyFailure(text)
   const relevant = text
     .replace(/ returned error, retrying after \S+/g, ':')
     .split('\n')
     .filter((line) => line && !/cleaning up|context canceled|^Is there|^nice: |^\w+:\S+$/.test(line))
   return new ResticError(reason, `${advice} (${[...new Set(relevant)].slice(-4).join('; ').slice(-600)})`)
+}
+
+function classifyFailure(text: string): { readonly reason: string; readonly advice: string } {
+  // This advice reads the disk, which may be the cause of any other failure.
+  if (text.includes('failed to execute restic'))
+    return { reason: 'NotInstalled', advice: `restic is not installed; ${installAdvice('restic')}` }
+  const [reason = 'Failed', , advice = 'restic failed'] = FAILURES.find(([, pattern]) => pattern.test(text)) ?? []
+  return { reason, advice }
 }

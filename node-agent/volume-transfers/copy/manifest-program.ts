@@ -1,6 +1,8 @@
 /**
  * A program that prints the manifest of a tree. Synchronous calls read small files several times as fast as the thread
  * pool does, but would block the agent. Import this module only dynamically, so that a test bundle keeps it in one file.
+ *
+ * During an upgrade, the previous release's agent may run it, so its arguments and its output must stay compatible.
  */
 import { createCipheriv, createHash } from 'node:crypto'
 import {

@@ -21,7 +21,7 @@ import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { simulateNodes } from '../../support/fakes/simulated-nodes.ts'
 import { log } from '../../support/log.ts'
-import { createApp, IN_DEFAULT } from '../../support/objects/sample-app.ts'
+import { appContainer, createApp, IN_DEFAULT } from '../../support/objects/sample-app.ts'
 import { until } from '../../support/until.ts'
 import { config } from '../cli/atomic-manifests.ts'
 import { type Daemons, LEASE_SECONDS, PATIENT, startDaemons } from './daemons.ts'
@@ -39,10 +39,12 @@ const MERGING_TOLERANCE = 1.5
 const IDLE_PERIOD_MS = 20_000
 
 let fleet: Daemons
+let idleWritesPerMinute: number
 let idleCode: Record<string, number>
 
 test.before(async () => {
   fleet = await startDaemons()
+  idleWritesPerMinute = await measureIdleWrites()
   const daemons = ['server', 'controllers', 'standby', 'agent'] as const
   idleCode = Object.fromEntries(daemons.map((name) => [name, fleet.usageOf(name).kilobytes]))
 })
@@ -70,7 +72,14 @@ test('the code that the daemons load', () => {
   assert.equal(planners, [])
 })
 
-test('an idle fleet only renews its leases', async () => {
+test('the writes of an idle fleet', () => {
+  const subject = `writes in an idle minute with a lease of ${LEASE_SECONDS} s`
+  // The intervals determine this budget, so it is not recorded from a sample.
+  if (!isRecording) check(subject, { 'one machine and the leader': idleWritesPerMinute })
+})
+
+/** Rejects unless there is a period in which the fleet only renews its leases. */
+async function measureIdleWrites(): Promise<number> {
   const renewals = new Map<number, string>()
   const leases = createInformer({ client: fleet.server.admin, kind: Lease, log })
   leases.subscribe((key) => renewals.set(Number(leases.get(key)?.metadata.resourceVersion), key))
@@ -91,15 +100,12 @@ test('an idle fleet only renews its leases', async () => {
     const minutes = (performance.now() - since.atMs) / 60_000
     const written = listRevisions(since.revision, last).map((revision) => renewals.get(revision))
     // One renewal of each lease may fall on the edge of the period. A slow host only lowers the rate.
-    const perMinute = Math.floor((written.length - new Set(written).size) / minutes)
-    const subject = `writes in an idle minute with a lease of ${LEASE_SECONDS} s`
-    // The intervals determine this budget, so it is not recorded from a sample.
-    if (!isRecording) check(subject, { 'one machine and the leader': perMinute })
+    return Math.floor((written.length - new Set(written).size) / minutes)
   } finally {
     stop.abort()
     await following
   }
-})
+}
 
 function listRevisions(after: number, last: number): number[] {
   return Array.from({ length: last - after }, (_, at) => after + at + 1)
@@ -124,8 +130,12 @@ test('the code and the requests of everyday commands', async () => {
 
 test('the writes for a Deployment with one pod and a Service', async () => {
   const { admin } = fleet.server
-  await using nodes = await simulateNodes(admin, { names: ['simulated'], kind: 'Machine' })
+  await using _nodes = await simulateNodes(admin, { names: ['simulated'], kind: 'Machine' })
   await admin.patch(Machine, 'm1', { type: 'merge', body: { spec: { unschedulable: true } } })
+  // Once it is bound, the scheduler knows both changes.
+  await admin.create(Pod, { metadata: { name: 'first' }, spec: { containers: [appContainer(1)] } } as never, IN_DEFAULT)
+  const hasRun = async () => (await admin.get(Pod, 'first', IN_DEFAULT)).status?.phase === 'Running'
+  await until(hasRun, { what: 'a first pod runs', ...PATIENT })
   const counts = new Map<string, number>()
   const watched = [Pod, ReplicaSet, Deployment, EndpointSlice].map((kind) => {
     const informer = createInformer({ client: admin, kind, namespace: 'default', log })
@@ -144,7 +154,7 @@ test('the writes for a Deployment with one pod and a Service', async () => {
     for (const kind of [Deployment, Service]) await admin.delete(kind, 'app', IN_DEFAULT)
     // The slices of the API server stay.
     const isGone = () => watched.every((each) => each.list().every(({ metadata }) => !metadata.name.startsWith('app')))
-    await until(() => isGone() && nodes.pods().length === 0, { what: 'the application is gone', ...PATIENT })
+    await until(() => isGone(), { what: 'the application is gone', ...PATIENT })
     const { Pod: podWrites = 0, ...others } = Object.fromEntries(counts)
     check('writes of a pod on a simulated machine', { 'from creation to deletion': podWrites })
     const total = Object.values(others).reduce((sum, count) => sum + count, 0)

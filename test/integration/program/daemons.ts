@@ -14,6 +14,16 @@ export interface Usage {
   readonly modules: readonly string[]
   readonly kilobytes: number
   readonly requests: readonly string[]
+  /** Known once the process has exited. */
+  readonly builtins: readonly string[]
+}
+
+/** A line that usage.cjs writes. */
+interface Entry {
+  readonly module?: string
+  readonly bytes?: number
+  readonly request?: string
+  readonly builtins?: readonly string[]
 }
 
 interface Recorder {
@@ -38,11 +48,12 @@ export function createRecorder(bundle = BUNDLE): Recorder {
   writeFileSync(file, '')
   const read = (): Usage => {
     const lines = readFileSync(file, 'utf8').split('\n').slice(0, -1)
-    const entries: { module?: string; bytes?: number; request?: string }[] = lines.map((line) => JSON.parse(line))
+    const entries: Entry[] = lines.map((line) => JSON.parse(line))
     return {
       modules: entries.flatMap(({ module }) => module ?? []),
       kilobytes: Math.ceil(entries.reduce((sum, { bytes = 0 }) => sum + bytes, 0) / 1000),
       requests: entries.flatMap(({ request }) => request ?? []),
+      builtins: entries.flatMap(({ builtins }) => builtins ?? []),
     }
   }
   const program = [process.execPath, '--require', join(import.meta.dirname, 'usage.cjs'), bundle]

@@ -11,7 +11,7 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { recentKubectl } from '../../support/clients/kubectl.ts'
 import { BUNDLE } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { until } from '../../support/until.ts'
+import { until, untilMatches } from '../../support/until.ts'
 import { config, db, definition, job, service, unit, version, workload } from '../cli/atomic-manifests.ts'
 import { PATIENT, startDaemons } from './daemons.ts'
 
@@ -37,7 +37,13 @@ test('every export of every module can be evaluated, also after the package was 
   let exportCount = 0
   // The first module would run a command.
   for (let id = paths.length - 1; id > 0; id--) {
-    const table = readSource(id).toString().split('switch($$0)').at(-1) ?? ''
+    const source = readSource(id).toString()
+    // The build cannot check the names that are imported from a package.
+    for (const [, from, name = ''] of source.matchAll(/\?\?=\$\$\((\d+),0\)\.(\w+)\)/g)) {
+      const namespace = link(Number(from), 0) as Record<string, unknown>
+      assert.is.not(namespace[name], undefined, `${paths[id]} imports ${name}, which ${paths[Number(from)]} lacks`)
+    }
+    const table = source.split('switch($$0)').at(-1) ?? ''
     for (const [, number] of table.matchAll(/case (\d+):/g)) {
       exportCount++
       link(id, Number(number))
@@ -58,7 +64,7 @@ test('the daemons load features without reading their program again, which a hun
 
   const objects = [unit('first', 'echo started; exec sleep 1000'), config('first', {})]
   await fleet.run('apply -f - --atomic --min-ready 0 --timeout 60s', stream(...objects))
-  assert.match((await fleet.run('logs unit/first.service')).stdout, 'started')
+  await untilMatches(async () => (await fleet.run('logs unit/first.service')).stdout, /started/, PATIENT)
   assert.match((await fleet.run('exec m1 -- echo reached')).stdout, 'reached')
   const rule = [{ rule: 'self.size > 0' }]
   await fleet.run('apply -f - --wait', stream(definition('example.com', version('v1', 'size', true, rule))))

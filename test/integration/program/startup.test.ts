@@ -53,6 +53,8 @@ test('get evaluates only the packages that it needs', async () => {
   // yaml maintains the list of servers in a user's kubeconfig.
   const others = packages.filter((name) => name !== 'yaml')
   assert.equal(others.toSorted(), ['@kubernetes+client-node', 'commander', 'undici'])
+  const protocols = read().builtins.filter((name) => /^NativeModule (?:tls|http2)$/.test(name))
+  assert.equal(protocols, ['NativeModule tls'])
 })
 
 test('get makes its requests on one connection, here through a SOCKS proxy that is loaded on demand', async () => {

@@ -4,4 +4,5 @@ const { appendFileSync } = require('node:fs')
 
 const record = (entry) => appendFileSync(process.env.USAGE_FILE, `${JSON.stringify(entry)}\n`)
 subscribe('flotilla:module', ({ path, bytes }) => record({ module: path, bytes }))
+process.on('exit', () => record({ builtins: process.moduleLoadList }))
 subscribe('undici:request:create', ({ request }) => record({ request: `${request.method} ${request.path}` }))
