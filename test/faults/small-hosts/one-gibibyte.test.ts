@@ -92,7 +92,7 @@ test('a deployment and a backup under writes need no OOM kill and no restart', a
     try {
       await deployWeb(fleet, 'second')
       await fleet.flotilla(`backups enable ${storage.flags.join(' ')}`)
-      await fleet.flotilla('volume backup statefulset/db')
+      await fleet.flotilla('volume backup pvc/data-db-0')
     } finally {
       isWriting = false
     }
