@@ -3,7 +3,6 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { Pod } from '../../../crds/kubernetes/index.ts'
 import { hostNameOf, PORTS } from '../../soak/operations/applications.ts'
 import { findPostgresql } from '../../soak/operations/backups.ts'
 import { parseRows } from '../../soak/operations/clients.ts'
@@ -106,9 +105,8 @@ test('a deployment and a backup under writes need no OOM kill and no restart', a
   assert.is(countOomKills(), killsBefore)
   const restarts = await fleet.on(HOST, `systemctl show --value --property NRestarts ${SERVICES.join(' ')} docker`)
   assert.equal([...new Set(restarts.split(/\s+/))], ['0'])
-  const { items: pods } = await fleet.admin.list(Pod, { namespace: 'default' })
-  const containers = pods.flatMap(({ status }) => status?.containerStatuses ?? [])
-  assert.equal([...new Set(containers.map(({ restartCount }) => restartCount))], [0])
+  const counts = await fleet.kubectl("get pods -o jsonpath='{..restartCount}'")
+  assert.equal([...new Set(counts.split(' '))], ['0'])
 })
 
 test.run()
