@@ -39,6 +39,7 @@ export async function startServer(
     ...(await resolveOidcFlags(flags)),
     ...resolveAuditFlags(flags),
     additionalListen: lab ? [`${lab.hostAddress}:0`] : [],
+    createsNetworkForImages: lab !== undefined,
     log,
   })
 }

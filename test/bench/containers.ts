@@ -20,7 +20,7 @@ const secondsUntilReady = (start?: { readonly readyMs: number }) => start && sta
 const rowsOf = ({ many, more, composed, rolled }: Size): readonly Row[] => [
   ['one pod until its process runs', 'ms', ({ one }) => one.runsMs, 0.8],
   ['one pod until Ready', 'ms', ({ one }) => one.readyMs],
-  [`${many} pods until Ready`, 's', (all) => secondsUntilReady(all.many), 0.85],
+  [`${many} pods until Ready`, 's', (all) => secondsUntilReady(all.many), 0.8],
   [`${more} pods until Ready`, 's', (all) => secondsUntilReady(all.more), 0.8],
   [`${many} pods, CPU time`, 's', (all) => all.many.cpuSeconds, 1],
   [
@@ -31,7 +31,7 @@ const rowsOf = ({ many, more, composed, rolled }: Size): readonly Row[] => [
   ],
   [`${composed} such pods, CPU time`, 's', (all) => all.composed?.cpuSeconds, 1],
   [`rolling replacement of ${rolled}`, 's', ({ roll }) => secondsUntilReady(roll), 0.9],
-  ['cold start to the first container', 's', ({ cold }) => cold.runsMs / 1_000, 0.9],
+  ['cold start to the first container', 's', ({ cold }) => cold.runsMs / 1_000, 0.8],
   ['idle CPU time per second, empty', 'ms', ({ empty }) => empty?.cpuMsPerSecond, 0.6],
   [`idle CPU time per second, ${many} pods`, 'ms', ({ full }) => full?.cpuMsPerSecond, 0.35],
   ['memory, empty', 'MB', ({ empty }) => empty?.memoryMB, 0.41],
