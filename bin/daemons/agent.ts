@@ -24,7 +24,7 @@ import { ReverseTunnels } from '../../node-agent/server/reverse-tunnels.ts'
 import type { ServeSettings } from '../../node-agent/server/server.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
 import { checkCertificateValidity, loadKubeconfig, updateKubeconfigCa } from '../cli/client/kubeconfig.ts'
-import { createLog, openDataDir, stopSignal } from './daemon.ts'
+import { createLog, openDataDir, preloadClient, stopSignal } from './daemon.ts'
 import type { LeaseDurationFlag } from './flags.ts'
 import { machineNameFor } from './machine-name.ts'
 
@@ -50,7 +50,8 @@ export interface AgentFlags extends LeaseDurationFlag {
 export async function agent(flags: AgentFlags): Promise<void> {
   const { dataDir, address, manifests } = flags
   const allowedUnsafeSysctls = parseAllowedSysctls(flags.allowedUnsafeSysctls ?? '')
-  if (flags.waitForKubeconfig) await waitForContent(flags.kubeconfig)
+  forgetAllocatorSettings()
+  if (flags.waitForKubeconfig) await preloadClient().then(() => waitForContent(flags.kubeconfig))
   const signal = stopSignal()
   const log = createLog(flags.logLevel, 'agent', { mayDropLines: true })
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
@@ -100,6 +101,12 @@ export async function agent(flags: AgentFlags): Promise<void> {
     await driver.close()
     await client.close()
   }
+}
+
+/** glibc has read the service's settings by now. The programs that the agent runs must not inherit them. */
+function forgetAllocatorSettings(): void {
+  delete process.env.MALLOC_ARENA_MAX
+  delete process.env.MALLOC_MMAP_THRESHOLD_
 }
 
 const KUBECONFIG_WAIT = { timeoutMs: 60_000, everyMs: 25 }

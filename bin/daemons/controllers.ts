@@ -16,7 +16,7 @@ import { serverOf, serversFile } from '../../lib/client/server-addresses.ts'
 import { EXIT_REMOVED } from '../../lib/os/server-service.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { checkCertificateValidity, loadKubeconfig } from '../cli/client/kubeconfig.ts'
-import { createLog, stopSignal } from './daemon.ts'
+import { createLog, preloadClient, stopSignal } from './daemon.ts'
 import type { LeaseDurationFlag } from './flags.ts'
 
 export interface ControllersFlags extends LeaseDurationFlag {
@@ -85,6 +85,7 @@ async function listenForMetrics(listen: string, log: Logger): Promise<{ close():
 /** `up` spawns this process early, and replies once its server runs. If `up` exits first, so does this process. */
 async function waitForParent(): Promise<void> {
   if (process.send === undefined) return
+  await preloadClient()
   process.send('loaded', () => {})
   await once(process, 'message')
 }

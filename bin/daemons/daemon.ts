@@ -20,6 +20,11 @@ export function stopSignal(): AbortSignal {
   return controller.signal
 }
 
+/** Lets a process that waits for its server load the large packages of an API client meanwhile. */
+export async function preloadClient(): Promise<void> {
+  await Promise.all([import('@kubernetes/client-node'), import('zod'), import('pino')])
+}
+
 /** Logs go to stderr, so that a command's output can be piped. */
 export function createLog(level: string, name: string, { mayDropLines = false } = {}): Logger {
   const isLossy = mayDropLines && process.env.JOURNAL_STREAM !== undefined

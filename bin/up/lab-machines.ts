@@ -28,6 +28,9 @@ export const CREDENTIAL_FILES = {
   keyFile: '/etc/flotilla/pki/machine.key',
 }
 
+/** As in the installed services. */
+const ALLOCATOR_SETTINGS = 'Environment=MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=131072'
+
 const agentUnit = (node: string, { name, leaseDurationMs, allowedHosts }: LabMachineOptions) => `[Unit]
 Description=Flotilla node agent
 After=dbus.service systemd-journald.service
@@ -36,6 +39,7 @@ StartLimitIntervalSec=0
 [Service]
 Type=exec
 Environment=FLOTILLA_DOCKER_OVERLAY=true
+${ALLOCATOR_SETTINGS}
 EnvironmentFile=-/etc/flotilla/agent.env
 ExecStart=${node} ${BUNDLE}/flotilla.js agent --name ${name} --kubeconfig ${KUBECONFIG} --wait-for-kubeconfig --data-dir /var/lib/flotilla --driver system --listen 0.0.0.0:${AGENT_PORT} --lease-duration ${leaseDurationMs / 1_000}s${allowedHosts.length > 0 ? ` --allowed-hosts ${allowedHosts}` : ''}
 Restart=always
@@ -53,6 +57,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=exec
+${ALLOCATOR_SETTINGS}
 ExecStart=${node} ${BUNDLE}/flotilla.js names --data-dir /var/lib/flotilla
 Restart=always
 RestartSec=100ms

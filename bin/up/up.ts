@@ -19,6 +19,7 @@ import { bootLabMachine, CREDENTIAL_FILES, connectLabMachine, supervise } from '
 import { createProgress, detectInvocation, type Progress } from './progress.ts'
 import { serveReleases } from './releases.ts'
 import { createTeardown, type Running, type UpFlags } from './running.ts'
+import { openConsoles, startServer } from './server.ts'
 import { findUnmetSlotRequirement } from './slots.ts'
 
 const DEFAULT_MACHINES = 3
@@ -60,10 +61,7 @@ async function chooseMachines({ machines, here = false }: UpFlags, progress: Pro
   return { count: 0, here: true }
 }
 
-/**
- * Loading code is most of each process's startup. The other processes therefore start first, and load theirs while this
- * one loads and starts the API server.
- */
+/** The other processes start first, so that they load Node.js and their packages while this one starts the API server. */
 async function bringUp(running: Running, { count, here }: MachineChoice): Promise<ApiServer> {
   const { flags, progress, teardown, log, signal } = running
   const controllers = prepareControllers(flags, log)
@@ -96,12 +94,10 @@ async function startServerAndMachines(running: Running, lab: Lab | undefined, co
   const { flags, progress, teardown } = running
   const startingEtcd = flags.store === 'etcd' ? progress.step('etcd', () => startEtcd(running)) : undefined
   const booting = lab ? bootAll(lab, count, running) : Promise.resolve()
-  // An import blocks this thread, so it would delay the boot.
-  const loading = booting.then(() => import('./server.ts'))
   // If one fails, the other must still register its teardown.
-  await Promise.allSettled([startingEtcd, loading])
+  await Promise.allSettled([startingEtcd, booting])
   const etcd = await startingEtcd
-  const { startServer } = await loading
+  await booting
   const server = await progress.step('API server', () => startServer(running, lab, etcd))
   teardown.add('API server', () => server.close())
   etcd?.startMaintenance(server.registry)
@@ -156,7 +152,6 @@ async function bootAll(lab: Lab, count: number, running: Running): Promise<void>
 }
 
 async function printReady(running: Running, server: ApiServer, machines: MachineChoice, tookMs: number): Promise<void> {
-  const { openConsoles } = await import('./server.ts')
   const { print } = running.progress
   const { kubeconfigPath } = server
   const { command, examples } = detectInvocation()
