@@ -5,10 +5,9 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { Machine, Pod, Service, Subnet } from '../../../crds/index.ts'
+import { APPLIED_BACKEND } from '../../../crds/keys/network.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { waitFor } from '../../../lib/async/wait-for.ts'
-import { findCondition } from '../../../lib/controller/conditions.ts'
-import { NETWORK_READY } from '../../../lib/domain/machines/network-isolation.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
 import { choosePodRange, ROOT_NAME } from '../../../lib/domain/network/root-subnet.ts'
 import { IMAGES_SUBRESOURCE } from '../../../lib/domain/server-api/namespace-images.ts'
@@ -46,8 +45,12 @@ async function prepareNetwork(registry: Registry): Promise<void> {
   await registry.create(Subnet, undefined, root as ApiObject)
   const { uid = '', generation } = stored.find(Subnet, ROOT_NAME)?.metadata ?? {}
   registry.plugins = [...registry.plugins, yieldToUser(registry, uid, generation)]
+  // An agent publishes this after it has begun to configure Docker, for which its image sessions wait.
   const hasJoined = (machine: Machine): boolean =>
-    !isMachineReady(machine) || findCondition(machine.status?.conditions, NETWORK_READY)?.status === 'True'
+    !isMachineReady(machine) ||
+    (stored.list(Subnet) as readonly Subnet[]).some(
+      ({ metadata, spec }) => spec.machineName === machine.metadata.name && metadata.annotations?.[APPLIED_BACKEND],
+    )
   const options = { timeoutMs: scaledTimeout(JOIN_TIMEOUT_MS), everyMs: 20, what: 'waiting for the pod network' }
   await waitFor(() => listMachines().every(hasJoined) || undefined, options)
 }
