@@ -90,7 +90,7 @@ function selectedPlanes(): PlaneName[] {
 }
 
 const EMBEDDED_TARGETS = { speed: 3, cpu: 1 / 3, memory: 1 / 3 }
-const ETCD_TARGETS = { speed: 2.2, cpu: 0.4, memory: 0.5 }
+const ETCD_TARGETS = { speed: 2.2, cpu: 0.4, memory: 0.45 }
 
 function compare(collect: Collector, name: PlaneName, ours: Measurement, peer: Measurement): void {
   const who = `${titleOf(name)} ÷ kubernetes`

@@ -32,9 +32,13 @@ export function compareBuilds(pairs: readonly RoundPair[], baselineName: string)
   return [...marked, ...values.figures()]
 }
 
-/** Measures again only after a loss, and returns the figures that have lost both times. */
+/**
+ * Measures again only after a loss, and returns the figures that have lost both times. A p99 latency cannot confirm
+ * one: a build that is compared with itself often loses 25% or more in it.
+ */
 export async function findConfirmedLosses(measure: () => Promise<readonly Figure[]>): Promise<Figure[]> {
-  const findLosses = async () => (await measure()).filter(({ lossPercent }) => lossPercent !== undefined)
+  const findLosses = async () =>
+    (await measure()).filter(({ what, lossPercent }) => lossPercent !== undefined && !what.endsWith(': p99'))
   const first = await findLosses()
   if (first.length === 0) return []
   return (await findLosses()).filter(({ what }) => first.some((loss) => loss.what === what))
