@@ -236,7 +236,7 @@ async function waitForCurrentRange(
   if (localRange() === undefined) return
   const options = { timeoutMs: NEW_RANGE_MS, everyMs: COALESCE.minMs, what: 'waiting for a new range' }
   // The caller copes with any range, as it must when the network is gone for good.
-  await waitFor(() => isCurrent() || undefined, { ...options, onTimeout: () => true })
+  await waitFor<boolean>(() => isCurrent() || undefined, { ...options, onTimeout: () => false })
 }
 
 function scheduleOf(onError: (error: unknown) => void): Omit<LoopOptions, 'sync'> {
