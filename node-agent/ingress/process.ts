@@ -21,10 +21,14 @@ export const LOAD_TIMEOUT_MS = 30_000
 /**
  * At a shutdown, a soft stop lets requests finish, and closes each idle connection after its next response. Any other
  * stop is immediate, because the ports would stay closed meanwhile.
+ *
+ * It has no `$`, which systemd 252 escapes when it reloads a transient unit.
  */
-const FINISH_REQUESTS =
-  'systemctl is-system-running | grep -qx stopping && kill -USR1 $MAINPID && ' +
-  'timeout 10 tail --pid=$MAINPID --sleep-interval=0.1 -f /dev/null'
+const FINISH_REQUESTS = [
+  'systemctl is-system-running | grep -qx stopping',
+  `systemctl kill --kill-who=main --signal=USR1 ${PROXY_SERVICE}`,
+  'printenv MAINPID | xargs timeout 10 tail --sleep-interval=0.1 -f /dev/null --pid',
+].join(' && ')
 
 const SERVICE_PROPERTIES = [
   'Description=Flotilla ingress proxy (HAProxy)',

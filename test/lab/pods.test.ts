@@ -269,6 +269,8 @@ test('a reboot on the host moves that replica, lets requests finish, and keeps t
   await wait('the pod', async () => (await admin.get(Pod, 'hooked', IN_DEFAULT)).status?.phase === 'Running')
   const address = (await admin.get(Machine, 'm2')).status?.addresses?.[0]?.address
   await wait('the proxy', () => faults.inside('m1', `curl -sf -m 2 http://${address}/0`))
+  // systemd then reads the proxy's transient unit back from the file that it has written.
+  await faults.inside('m2', 'systemctl daemon-reload')
 
   const runsOn = async (machine: string): Promise<boolean> => {
     const { items } = await admin.list(Pod, { ...IN_DEFAULT, labelSelector: 'app=single' })
