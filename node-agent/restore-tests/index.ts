@@ -23,7 +23,7 @@ export function restoreTestsRunnable(host: Host): Runnable {
   const fieldSelector = fieldEquals('status.machineName', name)
   const tests = createInformer({ client, kind: RestoreTest, fieldSelector, onChange: loop.wake, log })
   /** Keeps a test from running again while the server or the cache does not have its result. */
-  let last: { readonly test: Test; readonly result: RestoreTestStatus } | undefined
+  let last: { readonly test: Test; readonly result: RestoreTestStatus; isReported?: true } | undefined
 
   const sync = async (signal: AbortSignal): Promise<Result> => {
     const test = tests.list().find(isTestAssigned)
@@ -35,7 +35,10 @@ export function restoreTestsRunnable(host: Host): Runnable {
       const result = await attempt(test, tests, host, signal)
       last = { test, result: { ...result, completionTime: new Date().toISOString() } }
     }
-    if (!signal.aborted && isStillAssigned(test, tests)) await report(test, last.result, host)
+    // The server refuses the report of a finished test, which the cache may still show as running.
+    if (signal.aborted || last.isReported || !isStillAssigned(test, tests)) return DONE
+    await report(test, last.result, host)
+    last.isReported = true
     return DONE
   }
   const onError = (err: unknown): void => log.warn({ err }, 'failed to report or clean up a restore test, will retry')

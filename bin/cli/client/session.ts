@@ -34,11 +34,15 @@ export function acceptBeforeVerb(program: Command): Command {
     if (action.name() === 'help') return
     for (const [name, value] of Object.entries(program.opts())) {
       if (!action.options.some((option) => option.attributeName() === name))
-        throw new Error(`flotilla ${action.name()} takes no --${name === 'dataDir' ? 'data-dir' : name}`)
+        throw new Error(`${formatPath(action)} takes no --${name === 'dataDir' ? 'data-dir' : name}`)
       if (action.getOptionValueSource(name) !== 'cli') action.setOptionValueWithSource(name, value, 'cli')
     }
   })
   return program
+}
+
+function formatPath(command: Command): string {
+  return command.parent ? `${formatPath(command.parent)} ${command.name()}` : command.name()
 }
 
 export function withExamples(command: Command, examples: readonly string[]): Command {

@@ -53,6 +53,7 @@ interface Write {
 }
 
 const REPLICATED_TYPES = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, UNITS]
+const PROBE_HANDLERS = ['exec', 'grpc', 'httpGet', 'tcpSocket']
 const MAX_ATTEMPTS = 8
 /** A dry run that prints no warnings, because the real write follows, and they describe what "would" happen. */
 const SILENT_DRY_RUN = { isDryRun: true, onWarning: (): void => undefined }
@@ -124,6 +125,8 @@ async function prepareBudget(session: Session, reference: ApplicationReference, 
     const body = { spec: { maxUnavailable, minAvailable: null } }
     const patch = async ({ isDryRun }: SendOptions): Promise<string> => {
       await patchObject(api, DISRUPTION_BUDGETS, existing.metadata.name, { ...scope, isDryRun, body })
+      if (!isDryRun && existing.spec?.minAvailable !== undefined)
+        session.out.note(describeReplacement("the budget's minAvailable"))
       return `poddisruptionbudget/${scope.namespace}/${existing.metadata.name} configured`
     }
     return { permission: { ...budgets, verb: 'patch', name: existing.metadata.name }, send: patch }
@@ -185,6 +188,9 @@ async function patchSpec(
     const application = await readApplication(session, reference)
     const body = withResourceVersion({ spec: plan(application) }, application.metadata.resourceVersion)
     const patched = await patchObject(api, reference.type, reference.name, { ...options, body })
+    const keptHandlers = listProbeHandlers(patched)
+    const replaced = listProbeHandlers(application).find((handler, at) => handler && handler !== keptHandlers[at])
+    if (replaced && !isDryRun) session.out.note(describeReplacement(`the readiness probe's ${replaced}`))
     return patched.metadata.generation !== application.metadata.generation
   })
   const name = formatReference(reference)
@@ -194,6 +200,18 @@ async function patchSpec(
       ? 'its next run has the change'
       : `"flotilla status ${name}" shows the rollout`
   return `${name} configured; ${effect}`
+}
+
+/** The type of the readiness probe of a Unit or of each container, if it has one. */
+function listProbeHandlers(application: Application): (string | undefined)[] {
+  if (isOfType(application, CRON_JOBS)) return []
+  const subjects = isUnit(application) ? [application.spec] : (application.spec.template.spec?.containers ?? [])
+  return subjects.map(({ readinessProbe }) => PROBE_HANDLERS.find((handler) => handler in (readinessProbe ?? {})))
+}
+
+/** An apply would add the earlier field to the new one, which the server rejects. */
+function describeReplacement(field: string): string {
+  return `this replaced ${field}; if a manifest sets it, change that too, or its next apply will fail`
 }
 
 function readMemberLabels(application: Replicated): Readonly<Record<string, string>> | undefined {

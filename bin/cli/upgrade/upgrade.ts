@@ -57,8 +57,8 @@ interface Request {
 /** Exits with 1 unless every host that runs the package has the new one. */
 export async function upgrade(base: Session, files: readonly string[], options: UpgradeOptions): Promise<number> {
   const session = { ...base, hosts: createHosts(base.api), reporter: createReporter(base.out) }
-  if (options.dryRun && (options.cancel || files.length === 0))
-    throw new Error('--dry-run requires a package, and cannot be combined with --cancel')
+  if (options.dryRun && options.cancel) throw new Error('--dry-run cannot be combined with --cancel')
+  if (options.dryRun && files.length === 0) throw new Error('--dry-run requires a package')
   if (options.cancel) return cancel(session)
   if (files.length > 0) {
     const request = await readRequest(session, files, options)
