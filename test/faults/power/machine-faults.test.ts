@@ -6,7 +6,7 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { type DiskFailureReason, findDiskFailure } from '../../../crds/machine/machine-faults.ts'
 import { isIsolated } from '../../../lib/domain/machines/network-isolation.ts'
 import { isPodAvailable, machineOfPod } from '../../../lib/domain/workloads/pod-state.ts'
-import { suiteOf } from '../../support/requirements.ts'
+import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { until, untilMatches } from '../../support/until.ts'
 import { IMAGE, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
@@ -17,6 +17,8 @@ let fleet: PowerFleet
 
 test.before(async () => {
   fleet = await startPowerFleet()
+  // The hosts have no HTTP client.
+  await fleet.run(`scp ${commandPath('busybox')} root@host1:/tmp/busybox`)
 })
 
 test.after(() => fleet?.[Symbol.asyncDispose]())
