@@ -108,7 +108,7 @@ async function startComponents(
   const { store, pki, fleetID, damaged } = await openEncryptedStore(options, metrics, cleanups)
   const running = await startRegistry(store, log, cleanups, { ...options, signingKeys: pki.tokenKeys })
   await applyPendingCaRotation({ registry: running.registry, pki, log })
-  const backends = await startBackends(running.registry, pki, options, cleanups)
+  const backends = await startBackends(running.registry, pki, log, cleanups)
   running.webhooks.dialer = backends.dialer
   const issuers = createIssuers(options, pki)
   const audit = await openAudit(options, cleanups)

@@ -39,8 +39,6 @@ export interface ApiServerOptions extends LegacyApiOptions, NewFleetOptions {
   readonly servers?: RotationParticipants
   /** An already opened PKI. Defaults to the one in the data directory. */
   readonly pki?: Pki
-  /** The first load or pull of an image creates the pod network, as the first Pod would. */
-  readonly createsNetworkForImages?: boolean
   /** Lifetime of issued certificates, for tests. Defaults to one year. */
   readonly certificateDays?: number
   /** `false` keeps the diagnosis out of the timeline, for tests. */

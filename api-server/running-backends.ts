@@ -1,11 +1,10 @@
 /** The server's connections to agents and, through them, to workloads and extension servers. */
+import type { Logger } from 'pino'
 import { API_SERVER_USER } from '../crds/access/identity.ts'
 import { type Aggregator, startAggregator } from './aggregation/index.ts'
 import { type BackendDialer, createBackendDialer } from './backends/dialer.ts'
 import { ReverseTunnels } from './backends/reverse-tunnels.ts'
 import { type AgentProxy, createAgentProxy } from './http/subresources/agent-proxy.ts'
-import { withNetworkForImages } from './http/subresources/image-network.ts'
-import type { ApiServerOptions } from './options.ts'
 import type { Pki } from './pki/files.ts'
 import type { Registry } from './registry/registry.ts'
 import type { Cleanup } from './running-registry.ts'
@@ -20,12 +19,7 @@ export interface Backends {
 }
 
 /** Keeps the client certificate that agents accept renewed. */
-export async function startBackends(
-  registry: Registry,
-  pki: Pki,
-  { log, createsNetworkForImages }: Pick<ApiServerOptions, 'log' | 'createsNetworkForImages'>,
-  cleanups: Cleanup[],
-): Promise<Backends> {
+export async function startBackends(registry: Registry, pki: Pki, log: Logger, cleanups: Cleanup[]): Promise<Backends> {
   const clientPair = () => pki.storedClient('api-server', { commonName: API_SERVER_USER, needsOldCaTrust: true })
   let client = await clientPair()
   const renew = async () => {
@@ -33,8 +27,7 @@ export async function startBackends(
   }
   cleanups.push(pki.startRenewal(renew, log))
   const reverseTunnels = new ReverseTunnels()
-  const agents = createAgentProxy(registry, () => ({ ...client, ca: pki.caCertificate }), reverseTunnels)
-  const proxy = createsNetworkForImages ? withNetworkForImages(agents, registry) : agents
+  const proxy = createAgentProxy(registry, () => ({ ...client, ca: pki.caCertificate }), reverseTunnels)
   cleanups.push(async () => proxy.end())
   const dialer = createBackendDialer(registry, proxy)
   const aggregator = await startAggregator(registry, pki, dialer, log)

@@ -39,7 +39,6 @@ export async function startServer(
     ...(await resolveOidcFlags(flags)),
     ...resolveAuditFlags(flags),
     additionalListen: lab ? [`${lab.hostAddress}:0`] : [],
-    createsNetworkForImages: lab !== undefined,
     log,
   })
 }

@@ -7,10 +7,9 @@
 import { randomInt } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { contains, type Ipv4Range, parseRange } from '../../crds/subnet/ipv4-range.ts'
+import type { Ipv4Range } from '../../crds/subnet/ipv4-range.ts'
 import { DEFAULT_SERVICE_RANGE, SERVICE_RANGE_OVERLAP } from '../../crds/subnet/service-range.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
-import { waitFor } from '../../lib/async/wait-for.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
@@ -64,7 +63,7 @@ export interface NetworkOptions
 export interface MachineNetwork extends Runnable {
   /** Undefined until the machine has a range, or if the fleet has no pod network. */
   localRange(): LocalRange | undefined
-  /** Resolves once neither a new range nor a restart of Docker is imminent. Call it before starting a container. */
+  /** Resolves once no restart of Docker is imminent. Call it before starting a container. */
   dockerSettled(): Promise<void>
   isDockerSettled(): boolean
   /** The ranges of the whole pod network. */
@@ -93,7 +92,6 @@ export interface MachineNetwork extends Runnable {
 
 /** Resync interval, for changes that raise no event. */
 const RESYNC_MS = 60_000
-const NEW_RANGE_MS = 10_000
 const RETRY = { firstMs: 500, maxMs: RESYNC_MS }
 /** Changes are batched for as long as the last round took, within these limits: it may have waited for a timeout. */
 const COALESCE = { minMs: 50, maxMs: 1_000 }
@@ -178,7 +176,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     tunnelHosts: reconciler.tunnelHosts,
     services: serviceRange.current,
     isServiceRangeKnown: serviceRange.isKnown,
-    dockerSettled: () => waitForCurrentRange(reconciler.localRange, subnets).then(overlay.settled),
+    dockerSettled: overlay.settled,
     isDockerSettled: overlay.isSettled,
     reportPolicyError: status.reportPolicyError,
     table,
@@ -219,24 +217,6 @@ function createSubnetSource({ client, log, dataDir, machineName }: NetworkOption
       return checkpointed !== undefined
     },
   }
-}
-
-/** Keeps a pod that is created right after the network has changed from getting an address in the former range. */
-async function waitForCurrentRange(
-  localRange: MachineNetwork['localRange'],
-  subnets: MachineNetwork['subnets'],
-): Promise<void> {
-  const isCurrent = (): boolean => {
-    const range = parseRange(localRange()?.range ?? '')
-    const { root, network } = readSubnets(subnets())
-    if (range === undefined || root === undefined) return false
-    // With an invalid root, the machine keeps its range.
-    return network?.ranges.some((each) => contains(each, range)) ?? true
-  }
-  if (localRange() === undefined) return
-  const options = { timeoutMs: NEW_RANGE_MS, everyMs: COALESCE.minMs, what: 'waiting for a new range' }
-  // The caller copes with any range, as it must when the network is gone for good.
-  await waitFor<boolean>(() => isCurrent() || undefined, { ...options, onTimeout: () => false })
 }
 
 function scheduleOf(onError: (error: unknown) => void): Omit<LoopOptions, 'sync'> {

@@ -30,7 +30,7 @@ test.before(async () => {
   cleanups.push(async () => void server.close())
   await fleet.startMachine('m1')
   await exposeUnit(fleet.admin, 'web', port)
-  dialer = (await startBackends(registry, pki, { log: pino({ level: 'silent' }) }, cleanups)).dialer
+  dialer = (await startBackends(registry, pki, pino({ level: 'silent' }), cleanups)).dialer
 })
 test.after(async () => {
   for (const close of cleanups.toReversed()) await close()
