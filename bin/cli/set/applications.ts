@@ -3,6 +3,7 @@
 import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import type { CronJob } from '../../../crds/index.ts'
 import type { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
+import { PROBE_HANDLERS } from '../../../crds/kubernetes/pod/container.ts'
 import { isParent, parentName } from '../../../crds/unit/unit-set.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
 import {
@@ -53,7 +54,6 @@ interface Write {
 }
 
 const REPLICATED_TYPES = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, UNITS]
-const PROBE_HANDLERS = ['exec', 'grpc', 'httpGet', 'tcpSocket']
 const MAX_ATTEMPTS = 8
 /** A dry run that prints no warnings, because the real write follows, and they describe what "would" happen. */
 const SILENT_DRY_RUN = { isDryRun: true, onWarning: (): void => undefined }

@@ -75,7 +75,7 @@ export const Probe = z.strictObject({
       'Grace period for stopping a container whose liveness or startup probe failed. Not used by readiness probes.',
     ),
 })
-const PROBE_HANDLERS = ['exec', 'grpc', 'httpGet', 'tcpSocket']
+export const PROBE_HANDLERS = ['exec', 'grpc', 'httpGet', 'tcpSocket']
 
 const LifecycleHandler = z.strictObject({ ...handlers, sleep: z.strictObject({ seconds: z.int() }).optional() })
 const LIFECYCLE_HANDLERS = ['exec', 'httpGet', 'sleep', 'tcpSocket']

@@ -154,7 +154,7 @@ test('the writes for a Deployment with one pod and a Service', async () => {
     for (const kind of [Deployment, Service]) await admin.delete(kind, 'app', IN_DEFAULT)
     // The slices of the API server stay.
     const isGone = () => watched.every((each) => each.list().every(({ metadata }) => !metadata.name.startsWith('app')))
-    await until(() => isGone(), { what: 'the application is gone', ...PATIENT })
+    await until(isGone, { what: 'the application is gone', ...PATIENT })
     const { Pod: podWrites = 0, ...others } = Object.fromEntries(counts)
     check('writes of a pod on a simulated machine', { 'from creation to deletion': podWrites })
     const total = Object.values(others).reduce((sum, count) => sum + count, 0)
