@@ -33,6 +33,7 @@ import { services } from './services.ts'
 import { simulate } from './simulate.ts'
 import { start } from './start.ts'
 import { store } from './store.ts'
+import { takeover } from './takeover.ts'
 import { unitLatency } from './unit-latency.ts'
 import { volumeMove } from './volume-move.ts'
 import { watch } from './watch.ts'
@@ -51,6 +52,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   rollout,
   failover,
   etcdLeader,
+  takeover,
   creates,
   history,
   gets,
