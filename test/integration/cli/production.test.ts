@@ -189,6 +189,20 @@ step('a setting that the server refuses leaves the others unapplied', async () =
   assert.equal(await readSpecs(), before)
 })
 
+step('a setting that replaces a field of a manifest says so once', async () => {
+  const budget = { spec: { minAvailable: 1, selector: { matchLabels: { app: 'replaced' } } } }
+  await apply(deployment('replaced'), manifest('policy/v1', 'PodDisruptionBudget', 'replaced', budget))
+  const readNotes = async (line: string): Promise<string> => {
+    const { code, stderr } = await runCommand(splitArguments(`flotilla set ${line}`), fleet)
+    assert.is(code, 0, stderr)
+    return stderr
+  }
+  assert.match(await readNotes('budget deployment/replaced --max-unavailable 1'), "replaced the budget's minAvailable")
+  assert.not.match(await readNotes('budget deployment/replaced --max-unavailable 2'), 'this replaced')
+  assert.not.match(await readNotes('probe deployment/replaced --port 80'), 'this replaced')
+  assert.match(await readNotes('probe deployment/replaced --port 80 --path /'), "the readiness probe's tcpSocket")
+})
+
 step('bad input is rejected with its cause', async () => {
   const errors = {
     'status --production --skip backup': 'there is no item "backup"',
@@ -202,6 +216,7 @@ step('bad input is rejected with its cause', async () => {
     'set application deployment/shop --cpu 1 --failover none': 'is not a unit',
     'set replicas site 2': 'has no replicas',
     'set budget service/shop': 'is not a unit',
+    '-n shop update window 02:00': 'flotilla update window takes no --namespace',
     'update window 25:00': 'invalid window',
     'volume schedule missing --backups @daily': 'add --all',
   }

@@ -55,6 +55,10 @@ test.after(async () => {
 
 function check(subject: string, counts: Record<string, number>, tolerance = 1): void {
   if (isRecording) budgets[subject] = counts
+  compare(subject, counts, tolerance)
+}
+
+function compare(subject: string, counts: Record<string, number>, tolerance = 1): void {
   const exceeded = Object.entries(counts).flatMap(([name, count]) => {
     const budget = budgets[subject]?.[name] ?? 0
     return count > budget * tolerance ? `${name}: ${count}, but its budget is ${budget}` : []
@@ -75,7 +79,7 @@ test('the code that the daemons load', () => {
 test('the writes of an idle fleet', () => {
   const subject = `writes in an idle minute with a lease of ${LEASE_SECONDS} s`
   // The intervals determine this budget, so it is not recorded from a sample.
-  if (!isRecording) check(subject, { 'one machine and the leader': idleWritesPerMinute })
+  compare(subject, { 'one machine and the leader': idleWritesPerMinute })
 })
 
 /** Rejects unless there is a period in which the fleet only renews its leases. */
