@@ -73,9 +73,9 @@ test('only the documented ports are reachable from another host', async () => {
 test('an upgrade restarts the services but not the units', async () => {
   const web = await holder()
   const [unit, server] = [await pidsOf(web, 'web'), await pidsOf('server', 'flotilla-server')]
-  await hosts.repack('0.5.1')
+  await hosts.repack('0.6.1')
   await follow('getting-started/install.md', 'Upgrade')
-  assert.is(await on(web, 'dpkg --status flotilla | grep ^Version'), 'Version: 0.5.1')
+  assert.is(await on(web, 'dpkg --status flotilla | grep ^Version'), 'Version: 0.6.1')
   assert.is.not(await pidsOf('server', 'flotilla-server'), server)
   assert.is(await pidsOf(web, 'web'), unit)
 })
@@ -108,7 +108,7 @@ test('a removed machine leaves nothing behind, and can join again under the same
   const left = "find / -xdev -name '*flotilla*' -not -path '/root/*' -not -path '/proc/*' -not -path '/var/log/*'"
   assert.is(await on('web-2', left), '')
   assert.is(await on('web-2', "systemctl list-units --all --plain --no-legend 'flotilla*' web.service"), '')
-  await on('web-2', `apt install ./flotilla_0.5.0_amd64.deb && flotilla ${await joinLine('server')}`)
+  await on('web-2', `apt install ./flotilla_0.6.0_amd64.deb && flotilla ${await joinLine('server')}`)
 })
 
 test('a removed machine is rejected and logs the reason', async () => {
@@ -129,7 +129,7 @@ test('growing to three servers and adding machines and users does not disturb un
   const unit = await pidsOf(web, 'web')
   await follow('operations/high-availability.md', 'From one server to three')
   assert.equal(await hosts.openPorts('third'), [2379, 2380, 6443])
-  await on('web-3', 'apt install ./flotilla_0.5.0_amd64.deb')
+  await on('web-3', 'apt install ./flotilla_0.6.0_amd64.deb')
   await follow('operations/access.md', 'Joining hosts')
   await follow('operations/access.md', 'Join URLs')
   await follow('operations/access.md', 'Users')

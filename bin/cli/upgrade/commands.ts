@@ -24,8 +24,8 @@ export function addUpgradeCommands(program: Command, io: Io, takeBackup: Upgrade
       ),
     )
   withExamples(command, [
-    'flotilla upgrade flotilla_0.5.0_amd64.deb --dry-run',
-    'flotilla upgrade flotilla_0.5.0_amd64.deb flotilla_0.5.0_arm64.deb',
+    'flotilla upgrade flotilla_0.6.0_amd64.deb --dry-run',
+    'flotilla upgrade flotilla_0.6.0_amd64.deb flotilla_0.6.0_arm64.deb',
     'flotilla upgrade',
     'flotilla upgrade --cancel',
   ])

@@ -53,7 +53,7 @@ function addAdd(machine: Command, io: Io): void {
     )
   withExamples(command, [
     'flotilla machine add --server root@10.0.0.1 root@10.0.0.2 root@10.0.0.3',
-    'flotilla machine add web-1 admin@web-2 --package flotilla_0.5.0_amd64.deb',
+    'flotilla machine add web-1 admin@web-2 --package flotilla_0.6.0_amd64.deb',
     'flotilla machine add root@10.0.0.4,name=db-2,label=disk=ssd',
     'flotilla machine add web-3 -o ProxyJump=bastion -o StrictHostKeyChecking=accept-new',
   ])
