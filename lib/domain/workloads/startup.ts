@@ -1,6 +1,6 @@
 /**
  * The judgment of whether a workload is up, for every command and controller that waits for one
- * (docs/design/startup.md). Pure.
+ * (docs/design/rollouts.md). Pure.
  */
 
 /** A program without a probe is available as soon as it starts, and a bad setting often ends it seconds later. */

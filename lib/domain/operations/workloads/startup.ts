@@ -1,4 +1,4 @@
-/** Reads the runs of workloads, and follows the judgment of whether they are up (docs/design/startup.md). */
+/** Reads the runs of workloads, and follows the judgment of whether they are up (docs/design/rollouts.md). */
 import { ignoreApiError } from '../../../client/api-error.ts'
 import { listRuns } from '../../workloads/runs.ts'
 import { judgeStartup, type Run, type Startup, type StartupGoal } from '../../workloads/startup.ts'
