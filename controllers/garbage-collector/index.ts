@@ -1,6 +1,6 @@
 /**
  * The garbage collector deletes objects whose owners are all gone, performs foreground and orphan deletions, and
- * removes dangling owner references (docs/design/garbage-collection.md). It finds resources through discovery and reads only
+ * removes dangling owner references (docs/design/controllers.md). It finds resources through discovery and reads only
  * metadata.
  *
  * All pending work is recorded in owner references and finalizers, so a restart loses nothing.

@@ -1,7 +1,7 @@
 /**
  * Configures the queues of the host's disks, so that the slices' I/O weights have an effect. Only the BFQ scheduler
  * applies them, and only to the requests that it still holds, so the disk must not be handed many large ones at once.
- * The settings last until the next boot. docs/design/confinement.md has the measurements.
+ * The settings last until the next boot. docs/design/confinement.md has the reasons.
  */
 import { existsSync } from 'node:fs'
 import { rm, writeFile } from 'node:fs/promises'

@@ -144,7 +144,7 @@ export interface JournalOptions {
 export class DriverUnavailableError extends Error {}
 
 /**
- * Prevents an exclusive unit from running twice (docs/design/exclusive-units.md): the service manager stops the unit shortly before
+ * Prevents an exclusive unit from running twice (docs/design/units.md): the service manager stops the unit shortly before
  * the machine's lease expires, whether or not the agent is alive.
  *
  * Contract:

@@ -101,7 +101,7 @@ function notOversubscribed({ machines, units }: Problem, name: string, placement
   if (machine && came.length > 0) assert.ok(here.length <= machine.units, `${name}: ${here.length} units`)
 }
 
-/** Three units that replace each other in a cycle never settle (docs/design/placement-rules.md, Limits). */
+/** Three units that replace each other in a cycle never settle (docs/applications/placement.md). */
 function hasRing({ units }: Problem): boolean {
   const over = (a: ProblemUnit, b: ProblemUnit) => a.replaces.some((pattern) => compileGlob(pattern)(b.name))
   const next = (from: ProblemUnit) => units.filter((to) => to !== from && over(from, to) && !over(to, from))

@@ -7,7 +7,7 @@
  * reinstall.
  *
  * `restartHash` covers the file, drop-ins, literal values and the names (not contents) of ConfigMaps and Secrets, and
- * decides whether to restart (docs/design/unit-files.md).
+ * decides whether to restart (docs/design/units.md).
  *
  * For a unit that is only a file, all three are equal, so records of earlier agents remain valid.
  */

@@ -1,5 +1,5 @@
 /**
- * The rolling restart of a unit set (docs/design/unit-sets.md). The request is the set's `status.restart`. It reaches
+ * The rolling restart of a unit set (docs/design/units.md). The request is the set's `status.restart`. It reaches
  * an instance as a stamp: a drop-in with only a comment, which agents of every release restart the unit for.
  */
 import type { Unit } from '../../../crds/unit/unit.ts'
