@@ -1,6 +1,6 @@
 /**
  * Applies the rule for replaced data to the database files of each directory, so that other files in the volume do not
- * hide their loss. Pure. docs/design/replaced-data.md explains the rule.
+ * hide their loss. Pure. docs/design/backup.md explains the rule.
  */
 import { basename, dirname } from 'node:path'
 import type { Baseline } from '../../crds/backup/volume-backup.ts'

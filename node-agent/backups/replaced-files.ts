@@ -1,6 +1,6 @@
 /**
  * Decides whether the files of a volume were replaced since its last good backup: none has survived, and entries that a
- * program does not recreate in normal use have been recreated. Pure. docs/design/replaced-data.md explains the rule.
+ * program does not recreate in normal use have been recreated. Pure. docs/design/backup.md explains the rule.
  */
 
 import type { Baseline } from '../../crds/backup/volume-backup.ts'

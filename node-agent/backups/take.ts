@@ -1,4 +1,4 @@
-/** Takes one set of backups, and confirms it in the repository. docs/design/backup-capture.md explains the methods. */
+/** Takes one set of backups, and confirms it in the repository. docs/design/backup.md explains the methods. */
 import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
 import { describeOmittedMount } from '../../lib/domain/backups/omitted-mounts.ts'
 import { resticCacheDir } from '../../lib/domain/restic/cache.ts'

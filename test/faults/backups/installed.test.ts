@@ -36,7 +36,7 @@ test('an installed server backs up by default, and the commands in the manual re
   await hosts.create('server')
   writeFileSync(fileOf('root/latest.backup'), backup)
   writeFileSync(fileOf('root/backup.key'), key)
-  await follow(commandsBelow('operations/backup.md', 'Restoring a scheduled backup'))
+  await follow(commandsBelow('operations/disaster-recovery.md', 'Restoring a scheduled backup'))
   assert.match(await on('flotilla get secret db -o json'), btoa('hunter2'))
   await backupIn('/var/lib/flotilla/backups')
   assert.is(await on('cat /var/lib/flotilla/pki/backup.key'), key)

@@ -116,7 +116,7 @@ step('the new host is a server, and serves the application', async () => {
 })
 
 step("the manual's restore test starts PostgreSQL on a backup", async () => {
-  const policies = readPage('operations/restore-tests.md').match(/(?<=```yaml\n)[^`]*/g) ?? []
+  const policies = readPage('operations/backup.md').match(/(?<=```yaml\n)[^`]*/g) ?? []
   const policy = policies.find((text) => text.includes('pg_ctl'))
   await fleet.run(`flotilla apply -f - <<'END'\n${policy}END`)
   assert.match(await fleet.run('flotilla volume check pvc/data-db-0 -n shop'), 'server started')

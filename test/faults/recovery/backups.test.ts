@@ -39,7 +39,7 @@ step('a failed installation restores the previous settings', async () => {
 step('a damaged embedded store is restored on the same host', async () => {
   await newScheduledBackup()
   await whileStopped(`head -c 65536 /dev/urandom >${DATA}/store/data.mdb`)
-  await hosts.follow('operations/backup.md', 'Restoring on the same host')
+  await hosts.follow('operations/disaster-recovery.md', 'Restoring on the same host')
   await hosts.checkData('server')
 })
 
@@ -72,7 +72,7 @@ step('the damaged etcd of the only server is restored', async () => {
   await newScheduledBackup()
   await whileStopped(`truncate -s 0 ${DATA}/etcd/member/wal/*.wal`)
   assert.match(await hosts.serverReports('server', 'is damaged'), 'restore a backup')
-  await hosts.follow('operations/backup.md', 'Restoring a damaged etcd')
+  await hosts.follow('operations/disaster-recovery.md', 'Restoring a damaged etcd')
   await hosts.checkData('server')
 })
 
