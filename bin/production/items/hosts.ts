@@ -25,7 +25,7 @@ import { execOn } from '../remedies.ts'
 
 export const HOST_FACTS = ['hosts', 'announcedServers'] as const
 
-/** The sizes in docs/operations/production-checklist.md. An inspected server is also a machine. */
+/** The sizes in docs/getting-started/requirements.md. An inspected server is also a machine. */
 const MACHINE: Hardware = { cores: 1, memoryGiB: 1, diskGiB: 10 }
 const SMALL_FLEET_SERVER: Hardware = { cores: 2, memoryGiB: 3, diskGiB: 30 }
 const LARGE_FLEET_SERVER: Hardware = { cores: 2, memoryGiB: 5, diskGiB: 50 }
