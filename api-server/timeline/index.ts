@@ -1,4 +1,4 @@
-/** The timeline: 30 days of problems, deployments, reboots and failovers. See docs/design/timeline.md. */
+/** The timeline: 30 days of problems, deployments, reboots and failovers. See docs/design/diagnosis.md. */
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'

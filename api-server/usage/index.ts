@@ -1,4 +1,4 @@
-/** Starts this server's usage history. See docs/design/usage-history.md. */
+/** Starts this server's usage history. See docs/design/diagnosis.md. */
 
 import { join } from 'node:path'
 import type { Logger } from 'pino'

@@ -1,4 +1,4 @@
-/** Records this machine's week of usage, which the servers copy. See docs/design/usage-history.md. */
+/** Records this machine's week of usage, which the servers copy. See docs/design/diagnosis.md. */
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { ApiObject } from '../../crds/kind/kind.ts'
