@@ -30,6 +30,12 @@ test('the help of every command has examples', async () => {
   }
 })
 
+test('an option that a subcommand does not take is reported with its whole name', async () => {
+  const { code, stderr } = await runProcess([process.execPath, BUNDLE, '-n', 'shop', 'token', 'list'])
+  assert.is(code, 1)
+  assert.match(stderr, 'flotilla token list takes no --namespace')
+})
+
 test('a closed output pipe is not an error', async () => {
   const { stdout, stderr } = await shell(
     '"$NODE" "$FLOTILLA" get namespaces -o yaml | true; "$NODE" "$FLOTILLA" get namespaces | head -1; echo $PIPESTATUS',

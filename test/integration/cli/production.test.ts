@@ -216,7 +216,6 @@ step('bad input is rejected with its cause', async () => {
     'set application deployment/shop --cpu 1 --failover none': 'is not a unit',
     'set replicas site 2': 'has no replicas',
     'set budget service/shop': 'is not a unit',
-    '-n shop update window 02:00': 'flotilla update window takes no --namespace',
     'update window 25:00': 'invalid window',
     'volume schedule missing --backups @daily': 'add --all',
   }
