@@ -144,7 +144,7 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     log,
     name: CONTROLLERS_LEASE,
     namespace: EVENT_NAMESPACE,
-    cached: () => leaderLease.list()[0],
+    watch: leaderLease,
     testRead: async (call) => {
       const [machine] = machines.list()
       const hasStandbys = servers !== undefined && servers.list.inOrder().length > 1

@@ -10,9 +10,10 @@
 import type { Logger } from 'pino'
 import { Lease } from '../../crds/kubernetes/index.ts'
 import { UNTRACKED } from '../../crds/kubernetes/lease.ts'
+import { childController } from '../async/abort.ts'
 import { ignoreApiError, isApiError } from '../client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../client/client.ts'
-import { versionOf } from '../client/informer.ts'
+import { type Informer, versionOf } from '../client/informer.ts'
 import { type Clock, sleep, systemClock } from '../time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from '../time/timeouts.ts'
 import { createLeaderGate, type LeaderGate } from './leader-gate.ts'
@@ -32,7 +33,7 @@ export interface LeaderTiming {
 
 const MAX_RETRY_MS = 2_000
 
-/** With the default machine lease, a clean handover takes 0.5 s plus one write, and a takeover after kill -9 at most 4 s. */
+/** With the default machine lease, a takeover after kill -9 takes at most 4 s. */
 export function leaderTiming(machineLeaseMs = DEFAULT_LEASE_DURATION_MS): LeaderTiming {
   const scaled = (baseMs: number) => scaledTimeout(baseMs, machineLeaseMs)
   return {
@@ -50,8 +51,8 @@ export interface LeaderOptions {
   readonly namespace: string
   /** Unique among the candidates. A process that restarts with the same identity reacquires its lease immediately. */
   readonly identity: string
-  /** The lease from an informer. While it shows timely renewals, a candidate sends no requests. */
-  readonly cached?: () => Lease | undefined
+  /** Watches only this lease. A candidate sends no requests while it shows timely renewals, and reacts to a release. */
+  readonly watch?: Pick<Informer<Lease>, 'list' | 'subscribe'>
   /** While it keeps failing, the leader lets its lease expire, so that another candidate can take over. */
   readonly testRead?: TestRead
   /** Creates the controllers; called once for each term. */
@@ -98,11 +99,27 @@ export function createElection(options: LeaderOptions): Election {
     whileLeading: gate.run,
     awaitLeadership: (signal) => gate.run(signal, async () => {}),
     start: async (signal) => {
-      do {
-        if (await lease.acquire(signal)) await serve(signal)
-      } while (await sleep(clock, timing.retryEveryMs, signal))
+      while (!signal.aborted) {
+        if (await lease.acquire(signal)) {
+          await serve(signal)
+          // The other candidates get the first chance at the released lease.
+          await sleep(clock, timing.retryEveryMs, signal)
+        } else {
+          await sleepUnlessReleased({ ...options, timing, clock }, signal)
+        }
+      }
     },
   }
+}
+
+async function sleepUnlessReleased({ watch, timing, clock }: LeaseSettings, signal: AbortSignal): Promise<void> {
+  const waiting = childController(signal)
+  const unsubscribe = watch?.subscribe(() => {
+    if (!watch.list()[0]?.spec?.holderIdentity) waiting.abort()
+  })
+  await sleep(clock, timing.retryEveryMs, waiting.signal)
+  unsubscribe?.()
+  waiting.abort()
 }
 
 interface Term {
@@ -164,7 +181,7 @@ function reopenGate({ lease, gate, reads, timing, log }: Term): void {
   if (gate.isOpen()) log.info('leader lease renewed; controllers resume')
 }
 
-type LeaseSettings = Pick<LeaderOptions, 'client' | 'cached' | 'name' | 'namespace' | 'identity' | 'log'> & {
+type LeaseSettings = Pick<LeaderOptions, 'client' | 'watch' | 'name' | 'namespace' | 'identity' | 'log'> & {
   readonly timing: LeaderTiming
   readonly clock: Clock
 }
@@ -216,8 +233,8 @@ async function acquire(state: LeaseState, signal: AbortSignal): Promise<boolean>
 
 /** The cached lease, unless its next renewal is due: only a read can distinguish a lost leader from a stalled watch. */
 function findTimelyLease({ settings, observed }: LeaseState): Lease | undefined {
-  const { cached, timing } = settings
-  const lease = cached?.()
+  const { watch, timing } = settings
+  const lease = watch?.list()[0]
   if (lease === undefined || observed === undefined || versionOf(lease) < observed.version) return undefined
   const isRenewed = versionOf(lease) > observed.version
   const isDue = observed.unchangedForMs + timing.retryEveryMs >= timing.renewEveryMs

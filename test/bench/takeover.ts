@@ -14,13 +14,15 @@ const APPS = '/apis/apps/v1/namespaces/default'
 const SIGNALS = { SIGTERM: 'stopped', SIGKILL: 'killed' } as const
 /** A standby has started, and is idle, after this time. */
 const SETTLE_MS = 4_000
+/** The leader renews at this interval. A random part of it is added, so that no build profits from the phase. */
+const RENEWAL_MS = 1_000
 const TIMEOUT_MS = 60_000
 
 export const takeover: Benchmark = {
   name: 'takeover',
   asks: "time from the loss of the leading controller process until the standby has created a Deployment's ReplicaSet",
   async run({ quick }) {
-    return { figures: await rounds(quick ? 1 : 3, 0, round) }
+    return { figures: await rounds(quick ? 1 : 5, 0, round) }
   },
 }
 
@@ -32,7 +34,7 @@ async function round(collect: Collector): Promise<void> {
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
       const leader = started.at(-1)
       started.push(await startControllers(server))
-      await delay(SETTLE_MS)
+      await delay(SETTLE_MS + Math.random() * RENEWAL_MS)
       const startMs = performance.now()
       await leader?.stop(signal)
       await deploy(server, SIGNALS[signal])

@@ -3,7 +3,9 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Event, Lease } from '../../../../crds/kubernetes/index.ts'
+import { childController } from '../../../../lib/async/abort.ts'
 import { ApiError } from '../../../../lib/client/api-error.ts'
+import type { ChangeHandler } from '../../../../lib/client/informer.ts'
 import type { RecorderOptions } from '../../../../lib/controller/events.ts'
 import { createElection, type LeaderOptions, leaderTiming } from '../../../../lib/controller/leader.ts'
 import { createLeaderRecorder } from '../../../../lib/controller/leader-events.ts'
@@ -21,19 +23,26 @@ function createWorld(machineLeaseMs?: number) {
   const stop = new AbortController()
   const running: Promise<void>[] = []
   let stored: Lease | undefined
+  const watchers = new Set<() => void>()
   const store = (lease: Lease): Lease => {
     const version = stored?.metadata.resourceVersion
     if (lease.metadata.resourceVersion !== version) throw new ApiError(409, {})
     stored = { ...lease, metadata: { ...lease.metadata, resourceVersion: String(Number(version ?? 0) + 1) } }
+    for (const watcher of watchers) watcher()
     return stored
   }
   const simulateLatency = async (ms: number) => ms > 0 && sleep(clock, ms, stop.signal)
   const contend = (identity: string) => {
     const state = { link: 'up' as Link, latencyMs: 0, terms: 0, requests: 0, isWatching: true, canRead: true }
     let watched: Lease | undefined
-    const cached = (): Lease | undefined => {
+    const list = (): Lease[] => {
       if (state.isWatching && state.link === 'up') watched = stored
-      return watched
+      return watched ? [watched] : []
+    }
+    const subscribe = (onChange: ChangeHandler<Lease>) => {
+      const watcher = () => onChange('test', undefined)
+      watchers.add(watcher)
+      return () => void watchers.delete(watcher)
     }
     const overLink = async (request: () => Lease | undefined): Promise<Lease> => {
       state.requests++
@@ -63,7 +72,7 @@ function createWorld(machineLeaseMs?: number) {
     const timing = leaderTiming(machineLeaseMs)
     const election = createElection({
       client,
-      cached,
+      watch: { list, subscribe },
       testRead: async () => assert.ok(state.canRead && state.link === 'up'),
       identity,
       lead,
@@ -73,8 +82,9 @@ function createWorld(machineLeaseMs?: number) {
       name: 'test',
       namespace: 'default',
     })
-    running.push(election.start(stop.signal))
-    return Object.assign(state, election, { record, sentEvents })
+    const stopping = childController(stop.signal)
+    running.push(election.start(stopping.signal))
+    return Object.assign(state, election, { record, sentEvents, stop: () => stopping.abort() })
   }
   const close = async () => {
     stop.abort()
@@ -126,6 +136,17 @@ test('a stopping leader releases its lease although its last renewal was not ack
   leader.link = 'up'
   await world.close()
   assert.is(world.holder(), '')
+})
+
+test('a standby takes a released lease without waiting for its next poll', async () => {
+  await using world = createWorld()
+  const leader = world.contend('a')
+  await world.clock.advance(0)
+  const standby = world.contend('b')
+  await world.clock.advance(100)
+  leader.stop()
+  await world.clock.advance(0)
+  assert.equal([world.holder(), standby.isLeader()], ['b', true])
 })
 
 test("a stopping leader does not release its successor's lease", async () => {
