@@ -122,7 +122,7 @@ const NETWORK_RULES: readonly KeyRule[] = [
   warning('dns', 'the cluster DNS forwards to the name servers of the machine'),
   warning('domainname', 'put the full name in "hostname"'),
   warning('external_links', 'a service of another project has the name SERVICE.PROJECT'),
-  warning('deploy.endpoint_mode', "a service's name resolves to the addresses of its pods"),
+  warning('deploy.endpoint_mode', 'the name of a service always resolves to one virtual address, as with "vip"'),
   warning(
     `mac_address ${nested('networks', 'ipv4_address ipv6_address link_local_ips mac_address')}`,
     'a pod gets a new address at every start; connect to it by name',
