@@ -4,7 +4,7 @@ import type { Source } from './sources.ts'
 const TASK_PAGE = /^docs\/(?:applications|operations)\/[^/]+\.md$/
 const DESIGN_PAGE = /^docs\/design\/[^/]+\.md$/
 /** The design pages that cover the whole project instead of one subject. */
-const OVERVIEWS = ['docs/design/README.md', 'docs/design/architecture.md', 'docs/design/dependencies.md']
+const OVERVIEWS = ['docs/design/architecture.md', 'docs/design/dependencies.md']
 const FENCE = '```'
 
 /**

@@ -43,7 +43,7 @@ test('a design note must end with its files, and needs no example', () => {
 })
 
 test('reference pages and the overviews of the design may have any shape', () => {
-  for (const page of ['reference/a', 'design/README', 'design/architecture', 'design/dependencies'])
+  for (const page of ['reference/a', 'design/architecture', 'design/dependencies'])
     assert.equal(check([], `docs/${page}.md`), [])
 })
 
