@@ -29,7 +29,7 @@ const GATE_FILES: Readonly<Record<string, readonly string[]>> = {
   'traffic from outside': ['faults/failover/floating-address'],
   'power cuts and bad disks': ['faults/power/etcd'],
   monitoring: ['faults/monitoring/prometheus'],
-  guides: ['faults/guides/web-application'],
+  guides: ['faults/guides/web-application', 'faults/guides/troubleshooting'],
 }
 
 /** The directories of fault tests that have no file above, with the step of the gate that covers their subject. */

@@ -49,6 +49,10 @@ export class OrderClient implements Disposable {
     this.#timer = setInterval(() => void this.#placeOrder(), ORDER_INTERVAL_MS)
   }
 
+  stop(): void {
+    clearInterval(this.#timer)
+  }
+
   /** Bypasses the cache. */
   resolve(): Promise<string[]> {
     return this.#resolver.resolve()
@@ -87,6 +91,6 @@ export class OrderClient implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    clearInterval(this.#timer)
+    this.stop()
   }
 }

@@ -79,17 +79,20 @@ export async function waitForRecords({ fleet, client }: Site, hosts: readonly st
   await until(hasRecords, { what: `the records of ${hosts.join(', ')}`, ...RECOVERY })
 }
 
-/** Waits until the site could lose another host. */
-export async function waitUntilRedundant(site: Site): Promise<void> {
-  const { fleet } = site
+export async function waitForReplication({ fleet }: Site): Promise<void> {
   const isReplicating = async (): Promise<boolean> => {
     const { pod } = await findPrimary(fleet)
     const state = await fleet.kubectl(`exec -q -n ${NAMESPACE} ${pod} -- psql -U postgres -Atc "${REPLICATION}"`)
     return state === '2|t'
   }
-  await fleet.waitUntilBack()
-  await waitForRecords(site, HOSTS)
   await until(isReplicating, { what: 'two standbys, of which one is synchronous', ...RECOVERY })
+}
+
+/** Waits until the site could lose another host. */
+export async function waitUntilRedundant(site: Site): Promise<void> {
+  await site.fleet.waitUntilBack()
+  await waitForRecords(site, HOSTS)
+  await waitForReplication(site)
   await waitForSteadyOrders(site)
 }
 

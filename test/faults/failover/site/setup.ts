@@ -5,7 +5,7 @@ import { startPebble } from '../../../integration/acme/pebble.ts'
 import { startUserDocker, USER_DOCKER_REQUIREMENTS, type UserDocker } from '../../../support/compose/compose.ts'
 import { until } from '../../../support/until.ts'
 import { buildPatroniImage } from '../../guides/images.ts'
-import { HOSTS, type HostSize, NEEDS, openPowerHosts, type PowerFleet } from '../../power/fleet.ts'
+import { HOSTS, type HostSize, NEEDS, openPowerHosts, type PowerFleet, startPowerFleet } from '../../power/fleet.ts'
 import { OrderClient } from './client.ts'
 import { SITE } from './resolver.ts'
 
@@ -19,6 +19,8 @@ const CERTIFICATE_TIMEOUT_MS = 120_000
 export interface Site extends AsyncDisposable {
   readonly fleet: PowerFleet
   readonly client: OrderClient
+  /** The CA of the site's certificate, in PEM. */
+  readonly ca: string
 }
 
 /** Returns their names. */
@@ -34,9 +36,12 @@ async function saveImages(archive: string): Promise<void> {
   await user.docker(['save', '--output', archive, ...images])
 }
 
-async function createFleet(fleet: PowerFleet): Promise<void> {
-  await saveImages(join(fleet.hosts.directory, 'images.tar'))
+async function installFleet(fleet: PowerFleet): Promise<void> {
   await fleet.flotilla(`machine init ${HOSTS.map((name) => `root@${name}`).join(' ')}`)
+}
+
+async function loadImages(fleet: PowerFleet): Promise<void> {
+  await saveImages(join(fleet.hosts.directory, 'images.tar'))
   await fleet.flotilla('image load images.tar')
 }
 
@@ -56,15 +61,25 @@ export async function deployAsTenant(fleet: PowerFleet): Promise<void> {
 }
 
 /** Resolves when every host serves the site, and the client is placing orders. */
-export async function startSite(size?: HostSize): Promise<Site> {
+export function startSite(size?: HostSize): Promise<Site> {
+  return openSite(() => openPowerHosts(size), installFleet)
+}
+
+/** Like `startSite`, on the clones of `startPowerFleet`, whose longer lease tolerates a busy test host. */
+export function startClonedSite(): Promise<Site> {
+  return openSite(startPowerFleet)
+}
+
+async function openSite(open: () => Promise<PowerFleet>, install?: typeof installFleet): Promise<Site> {
   const cleanups: (() => unknown)[] = []
   const dispose = async (): Promise<void> => {
     for (const cleanUp of cleanups.splice(0).reverse()) await cleanUp()
   }
   try {
-    const fleet = await openPowerHosts(size)
+    const fleet = await open()
     cleanups.push(() => fleet[Symbol.asyncDispose]())
-    await createFleet(fleet)
+    await install?.(fleet)
+    await loadImages(fleet)
 
     const gateway = fleet.hosts.gateway('host1')
     const knot = await startKnot({ [SITE]: [] }, { host: gateway })
@@ -85,7 +100,7 @@ export async function startSite(size?: HostSize): Promise<Site> {
     }
     await fleet.flush()
     client.start()
-    return { fleet, client, [Symbol.asyncDispose]: dispose }
+    return { fleet, client, ca: pebble.root, [Symbol.asyncDispose]: dispose }
   } catch (error) {
     await dispose()
     throw error
