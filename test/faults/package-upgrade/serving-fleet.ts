@@ -17,7 +17,7 @@ import { ROLLOUT_TIMEOUT_MS } from './rollout.ts'
 
 export const SERVERS = ['s1', 's2', 's3'] as const
 export const ALL: readonly string[] = [...SERVERS, 'web-1']
-/** Every host gets these. Only `web-1` gets `docker.io`, which apt must offer too. */
+/** Every host gets these. The hosts that run pods also get `docker.io`, which apt must offer too. */
 export const NETWORK_PACKAGES = ['nftables', 'conntrack', 'haproxy']
 /** For a fleet with an encrypted network and backups. */
 export const PROTECTED_PACKAGES = [...NETWORK_PACKAGES, 'wireguard-tools', 'wireguard-go', 'restic', 'rsync', 'attr']
@@ -25,6 +25,7 @@ export const PROTECTED_PACKAGES = [...NETWORK_PACKAGES, 'wireguard-tools', 'wire
 const WIREGUARD_NETWORK = `{apiVersion: flotilla.dev/v1, kind: Subnet, metadata: {name: flannel}, spec: {cidr: 10.244.0.0/16, backend: {type: wireguard}}}`
 /** In 0.2.0, a connection hangs if it reaches a machine before the rule for its new unit, so each machine must answer first. */
 const WAIT_FOR_ENDPOINTS = `for host in ${ALL.join(' ')}; do until timeout 2 wget -qO- web:8080/hostname | grep -x $host; do sleep 0.1; done; done`
+const LIST_CONTAINERS = "docker inspect -f '{{.Id}} {{.State.Pid}}' $(docker ps -aq)"
 const MANIFESTS = `
 ---
 {apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 8080}]}}
@@ -39,14 +40,17 @@ const MANIFESTS = `
 
 export class ServingFleet {
   readonly #hosts: UpgradeHosts
+  readonly #podHosts: readonly string[]
   readonly #load = createLoad()
   readonly #writtenObjects: string[] = []
   #processes: string[] = []
   /** A server before 0.5.0 accepts connections until it resets them all, so its one stop can interrupt one write. */
   #interruptibleWrites = 0
 
-  constructor(hosts: UpgradeHosts) {
+  /** `podHosts` must include `web-1`. */
+  constructor(hosts: UpgradeHosts, podHosts: readonly string[] = ['web-1']) {
     this.#hosts = hosts
+    this.#podHosts = podHosts
   }
 
   async install(version: ReleaseVersion, packages: readonly string[] = NETWORK_PACKAGES): Promise<void> {
@@ -55,13 +59,15 @@ export class ServingFleet {
     await hosts.createAll(ALL, [version])
     for (const name of ALL) {
       copyFileSync(commandPath('busybox') ?? '', hosts.path(name, '/srv/busybox'))
-      const role = name === 'web-1' ? 'docker.io' : 'etcd-server'
-      const install = `apt install --no-install-recommends ${PACKAGES}/${version}.deb ${packages.join(' ')} ${role}`
+      const wanted = [`${PACKAGES}/${version}.deb`, ...packages]
+      if (name !== 'web-1') wanted.push('etcd-server')
+      if (this.#podHosts.includes(name)) wanted.push('docker.io')
+      const install = `apt install --no-install-recommends ${wanted.join(' ')}`
       await hosts.on(name, `systemctl mask etcd haproxy; ${install}`)
     }
     await hosts.installServers(SERVERS)
     await hosts.on('s1', 'cp $KUBECONFIG /srv/kubeconfig')
-    await hosts.on('web-1', importBusyboxScript('busybox:1', '/srv/busybox'))
+    for (const name of this.#podHosts) await hosts.on(name, importBusyboxScript('busybox:1', '/srv/busybox'))
     for (const name of ALL) await hosts.on(name, await hosts.joinLine('s1'))
   }
 
@@ -154,7 +160,7 @@ export class ServingFleet {
   #listProcesses(): Promise<string[]> {
     return Promise.all([
       ...ALL.map((name) => this.#hosts.pids(name, 'web')),
-      this.#hosts.on('web-1', "docker inspect -f '{{.Id}} {{.State.Pid}}' $(docker ps -aq)"),
+      ...this.#podHosts.map((name) => this.#hosts.on(name, LIST_CONTAINERS)),
     ])
   }
 

@@ -1,4 +1,7 @@
-/** Follows the manual to upgrade an earlier release, while clients write to a tenant's Compose project and a Unit. */
+/**
+ * Follows the manual to upgrade an earlier release, while clients write to a tenant's Compose project, a Unit and, from
+ * 0.5.0 on, the example of replicated PostgreSQL.
+ */
 import { copyFileSync } from 'node:fs'
 import * as assert from 'uvu/assert'
 import packageFile from '../../../package.json' with { type: 'json' }
@@ -11,6 +14,7 @@ import { scenario } from '../../support/scenario.ts'
 import { until, untilMatches } from '../../support/until.ts'
 import { openUpgradeHosts, PACKAGES, type UpgradeHosts } from './hosts.ts'
 import { assertNoneMissing } from './load.ts'
+import { ReplicatedDatabase } from './replicated-database.ts'
 import { ROLLOUT_TIMEOUT_MS } from './rollout.ts'
 import { ALL, PROTECTED_PACKAGES, ServingFleet } from './serving-fleet.ts'
 
@@ -71,6 +75,7 @@ const databases: Database[] = [
 ]
 let hosts: UpgradeHosts
 let fleet: ServingFleet
+let postgresql: ReplicatedDatabase | undefined
 let storage: Storage
 let ledgerPids: string[]
 let lastRow = 0
@@ -131,11 +136,14 @@ export function upgradeTenantFleet(version: ReleaseVersion): void {
 
   test.before(async () => {
     hosts = await openUpgradeHosts(['docker.io', ...PROTECTED_PACKAGES])
-    fleet = new ServingFleet(hosts)
+    postgresql = version === '0.4.0' ? undefined : new ReplicatedDatabase(hosts)
+    fleet = new ServingFleet(hosts, postgresql && ['s2', 's3', 'web-1'])
     await fleet.install(version, PROTECTED_PACKAGES)
     await fleet.startWireguard()
     await deploy(version)
+    await postgresql?.install(version)
     await protect()
+    await postgresql?.startLoad()
     await fleet.startLoad()
     for (const database of databases)
       for (const name of ALL) fleet.addLoad(`${database.volume} on ${name}`, () => writeRows(database, name))
@@ -178,6 +186,7 @@ export function upgradeTenantFleet(version: ReleaseVersion): void {
 
   step('no workload restarted, no request failed, and no acknowledged write is missing', async () => {
     await fleet.assertUndisturbed()
+    await postgresql?.assertUndisturbed()
     assert.equal(await readLedgerPids(), ledgerPids)
     for (const database of databases)
       assertNoneMissing(database.volume, database.acknowledged, await readRows(database))
