@@ -16,11 +16,15 @@ const TIMEOUT_MS = 30_000
 let fleet: LabFleet
 test.before(async () => {
   fleet = await startLabFleet(1)
-  const settings = JSON.stringify({ 'exec-opts': ['native.cgroupdriver=systemd'] })
-  await fleet.on('m1', `mkdir -p /etc/docker; echo '${settings}' >/etc/docker/daemon.json; systemctl restart docker`)
+  await configureDocker()
   await fleet.on('m1', importBusyboxScript(IMAGE))
 })
 test.after(async () => fleet?.[Symbol.asyncDispose]())
+
+async function configureDocker(more: object = {}): Promise<void> {
+  const settings = JSON.stringify({ 'exec-opts': ['native.cgroupdriver=systemd'], ...more })
+  await fleet.on('m1', `mkdir -p /etc/docker; echo '${settings}' >/etc/docker/daemon.json; systemctl restart docker`)
+}
 
 async function create(object: object): Promise<void> {
   await fleet.kubectl.given(JSON.stringify(object), 'create', '-f', '-')
@@ -70,6 +74,23 @@ test("with Docker's systemd driver, the pod's slice keeps its limits through a r
   const remains =
     "find /sys/fs/cgroup /run/systemd -name '*flotilla_pod_*'; systemctl list-units --no-legend '*flotilla_pod_*'"
   assert.is((await fleet.on('m1', remains)).trim(), '')
+})
+
+test("a pod joins the workloads' slice, unless daemon.json has a cgroup-parent", async () => {
+  const readCgroups = (pod: string) =>
+    fleet.on(
+      'm1',
+      `for id in $(docker ps -qf name=${pod}); do cat /proc/$(docker inspect -f '{{.State.Pid}}' $id)/cgroup; done`,
+    )
+  await runPod('confined', {})
+  assert.match(await readCgroups('confined'), '/flotilla-pods.slice/')
+  await fleet.kubectl('delete', 'pod', 'confined')
+
+  await configureDocker({ 'cgroup-parent': 'own.slice' })
+  await runPod('limited', {})
+  const cgroups = await readCgroups('limited')
+  assert.match(cgroups, '/own.slice/')
+  assert.not.match(cgroups, '/flotilla-pods.slice/')
 })
 
 test.run()

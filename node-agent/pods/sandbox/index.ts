@@ -25,6 +25,7 @@ import type { Engine, EngineContainer } from '../engine.ts'
 import { hasIpv6 } from '../network/port-listeners.ts'
 import { annotatedUser } from '../run-as-user.ts'
 import { ContainerError } from '../start-failure.ts'
+import { hasOwnCgroupParent } from './daemon-settings.ts'
 import { createDnsFiles, type DnsFiles } from './dns-files.ts'
 import { type DockerQueries, dockerQueries, isLegacySandbox } from './docker-queries.ts'
 import { limitPodCgroup, podCgroupParent, sharedCgroupParent } from './pod-cgroup.ts'
@@ -68,7 +69,8 @@ export function createSandboxes(options: SandboxesOptions): Sandboxes {
   const docker = dockerQueries(engine)
   const memory = readMachineMemory()
   const runtimeDefaults = createRuntimeDefaults(docker)
-  const findSharedParent = async () => (isConfined ? sharedCgroupParent(await docker.cgroupDriver()) : undefined)
+  const findSharedParent = async () =>
+    isConfined && !hasOwnCgroupParent() ? sharedCgroupParent(await docker.cgroupDriver()) : undefined
   const onWarning = ({ metadata }: Readonly<Pod>, warning: { reason: string; message: string }) =>
     events.record({ apiVersion: 'v1', kind: 'Pod', metadata }, { type: 'Warning', ...warning })
   return {
