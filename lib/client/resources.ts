@@ -5,6 +5,7 @@ import type * as kinds from '../../crds/index.ts'
 import type { ApiObject, ObjectOf } from '../../crds/kind/kind.ts'
 import type { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
 import type { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
+import type { RuntimeClass } from '../../crds/kubernetes/quota.ts'
 import type { NotificationReceiver } from '../../crds/notification/receiver.ts'
 import type { Requests } from './transport.ts'
 
@@ -191,6 +192,7 @@ export const SERVICES = builtIn<kinds.Service>('', 'Service', 'services', 'svc')
 export const CONFIG_MAPS = builtIn<kinds.ConfigMap>('', 'ConfigMap', 'configmaps', 'cm')
 export const SECRETS = builtIn<kinds.Secret>('', 'Secret', 'secrets')
 export const EVENTS = builtIn<kinds.Event>('', 'Event', 'events')
+export const ENDPOINTS = builtIn<kinds.Endpoints>('', 'Endpoints', 'endpoints', 'ep')
 export const ENDPOINT_SLICES = builtIn<kinds.EndpointSlice>('discovery.k8s.io', 'EndpointSlice', 'endpointslices')
 export const NETWORK_POLICIES = builtIn<kinds.NetworkPolicy>('networking.k8s.io', 'NetworkPolicy', 'networkpolicies')
 export const INGRESSES = builtIn<ObjectOf<typeof Ingress>>('networking.k8s.io', 'Ingress', 'ingresses', 'ing')
@@ -214,6 +216,9 @@ export const CLUSTER_ROLE_BINDINGS = clusterScoped(
 )
 export const STORAGE_CLASSES = clusterScoped(
   builtIn<kinds.StorageClass>('storage.k8s.io', 'StorageClass', 'storageclasses', 'sc'),
+)
+export const RUNTIME_CLASSES = clusterScoped(
+  builtIn<ObjectOf<typeof RuntimeClass>>('node.k8s.io', 'RuntimeClass', 'runtimeclasses'),
 )
 export const DISRUPTION_BUDGETS = builtIn<kinds.PodDisruptionBudget>(
   'policy',

@@ -12,7 +12,7 @@ export function addUpgradeCommands(program: Command, io: Io, takeBackup: Upgrade
     )
     .argument('[package...]', 'one .deb file for each architecture in the fleet; omit it to follow the last upgrade')
     .option('--cancel', 'upgrade no further host, and wait for those that are installing')
-    .option('--dry-run', 'check the hosts and print the plan, but change nothing')
+    .option('--dry-run', 'print the plan and the objects that the upgrade affects, but change nothing')
     .option('--backup <file>', 'where to write the backup (default: flotilla-before-VERSION-TIME.backup)')
     .option('--encrypt-with <keyfile>', 'encrypt the backup with this key file (or set FLOTILLA_BACKUP_PASSPHRASE)')
     .option('--soak <duration>', 'how long a host must stay healthy', '15s')

@@ -41,6 +41,8 @@ export interface Plan {
   readonly canRollOut: boolean
 }
 
+const FIRST_RELEASE = '0.1.0'
+
 export const SERVER_REMEDY = 'on a server without an agent, run this command as root or join it as a machine'
 
 export function runsServer({ facts }: Host): boolean {
@@ -58,6 +60,16 @@ export function leaderLast(hosts: readonly Host[], leaderIdentity: string | unde
   const leaderHostname = leaderIdentity?.replace(/-\d+$/, '')
   const isLeader = (host: Host): boolean => runsServer(host) && host.facts?.hostname === leaderHostname
   return [...hosts.filter((host) => !isLeader(host)), ...hosts.filter(isLeader)]
+}
+
+/** The first release stands in if no host or server reports its version, as those before 0.3.0 may not. */
+export function findOldestRelease(hosts: readonly Host[], servers: readonly Server[]): string {
+  const ofHosts = hosts.flatMap(
+    ({ machine, facts }) => facts?.installed?.version ?? machine?.status?.agentVersion ?? [],
+  )
+  const ofServers = servers.flatMap(({ version }) => version ?? [])
+  const [oldest = FIRST_RELEASE] = [...ofHosts, ...ofServers].toSorted((one, other) => (isOlder(one, other) ? -1 : 1))
+  return oldest
 }
 
 /** If an outdated server is out of reach, only a local server without an agent is upgraded. */

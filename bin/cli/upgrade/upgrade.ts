@@ -15,6 +15,7 @@ import type { CommandContext, Session } from '../client/session.ts'
 import { bootstrap, RECOVERY_MS, type Timing, waitForBusyHost } from './bootstrap.ts'
 import { followUpgrade, hasSamePackages, INCOMPLETE, reportResult } from './follow.ts'
 import {
+  findOldestRelease,
   type Host,
   leaderLast,
   needsBootstrap,
@@ -153,7 +154,7 @@ async function supersede(session: UpgradeSession, { spec }: Upgrade, version: st
   await cancel(session)
 }
 
-/** Prints the plan. Throws if it needs the user's consent. */
+/** Prints the plan, and the objects that the upgrade affects. Throws if it needs the user's consent. */
 async function check(session: UpgradeSession, hosts: readonly Host[], request: Request): Promise<Plan> {
   const { out, reporter } = session
   const { version, packages, options } = request
@@ -172,6 +173,8 @@ async function check(session: UpgradeSession, hosts: readonly Host[], request: R
     out.warn('with fewer than three servers, the API is unavailable while one restarts')
   if (rebuilt.length > 0 && hosts.filter(runsServer).length < servers.length)
     out.warn(`a server cannot be inspected from here, and may run another build; ${SERVER_REMEDY}`)
+  const { warnOfAffectedObjects } = await import('./preflight/index.ts')
+  await warnOfAffectedObjects(session, findOldestRelease(hosts, servers), version)
   if (targets.some(({ migratesStore }) => migratesStore) && !options.allowStoreMigration)
     throw new Error(STORE_MIGRATION)
   return plan

@@ -1,5 +1,6 @@
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isGlobal } from '../../../crds/unit/unit-set.ts'
+import { type Taint, tolerates } from '../../../lib/domain/machines/tolerations.ts'
 import {
   type Cluster,
   createRule,
@@ -14,7 +15,6 @@ import {
   type RuleInput,
 } from './rule.ts'
 
-type Taint = NonNullable<NonNullable<Machine['spec']>['taints']>[number]
 type Toleration = NonNullable<Placement['tolerations']>[number]
 export type Tolerations = readonly Toleration[]
 
@@ -83,13 +83,6 @@ function taintsOf({ machine }: Host, effect: Taint['effect']): readonly Taint[] 
 
 function isTolerated(taint: Taint, tolerations: Tolerations): boolean {
   return tolerations.some((each) => tolerates(each, taint))
-}
-
-/** As in Kubernetes, an empty key or effect matches all, and the default operator Equal compares values. */
-function tolerates({ key, operator = 'Equal', value = '', effect }: Toleration, taint: Taint): boolean {
-  if (effect !== undefined && effect !== taint.effect) return false
-  if (key === undefined || key === '') return operator === 'Exists'
-  return key === taint.key && (operator === 'Exists' || value === (taint.value ?? ''))
 }
 
 type IsOver = (host: Host, taint: Taint) => boolean

@@ -1,4 +1,4 @@
-/** Finds the Services that a change of a Unit's ports would disconnect from it. Pure. */
+/** Finds the Services that a Unit's ports do not serve, or that a change of them would disconnect. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Service } from '../../../crds/kubernetes/service.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
@@ -21,6 +21,12 @@ export function describeLostPorts(
         `spec.ports no longer has the targetPort ${targetPort}/${protocol} of service/${metadata.name}; keep that port, or change the Service too`,
     )
   })
+}
+
+/** Whether the Service selects the Unit, and has a numeric `targetPort` that the Unit does not declare. */
+export function lacksTargetPort(unit: Readonly<Unit>, service: Readonly<Service>): boolean {
+  const numericPorts = (service.spec.ports ?? []).filter(({ targetPort }) => typeof targetPort === 'number')
+  return selects(service, unit) && numericPorts.some((port) => !declares(unit, port))
 }
 
 function selects({ spec }: Service, unit: Unit): boolean {

@@ -61,6 +61,8 @@ const MANIFESTS = `
 ---
 {apiVersion: v1, kind: Service, metadata: {name: ledger}, spec: {type: NodePort, selector: {app: ledger}, ports: [{port: 8090, nodePort: 30090}]}}`
 
+const AFFECTED_IN_0_4_0 = ['unit/ledger.service', 'networkpolicy/shop/same-namespace', 'namespace/shop']
+
 interface Database {
   readonly volume: string
   /** Every machine serves each of these. Only the first has the file `rows`. */
@@ -154,9 +156,22 @@ export function upgradeTenantFleet(version: ReleaseVersion): void {
     await hosts?.[Symbol.asyncDispose]()
   })
 
+  step("the new command's dry run names only the affected objects", async () => {
+    await hosts.on('s1', `cp ${PACKAGES}/current.deb flotilla_${packageFile.version}_amd64.deb`)
+    const commands = commandsBelow('operations/upgrading.md', 'Get the command').map(({ text }) => text)
+    const output = await hosts.on('s1', `${commands.join(' && ')} --dry-run`)
+    const objects = output.split('\n').filter((line) => line.startsWith('  '))
+    const expected = version === '0.4.0' ? AFFECTED_IN_0_4_0 : []
+    assert.equal(
+      objects.map((line) => line.trim()),
+      expected,
+      output,
+    )
+    assert.is(output.match(/^warning: /gm)?.length ?? 0, expected.length, output)
+  })
+
   step('the documented commands upgrade every host', async () => {
     assert.equal(await hosts.versions(ALL), Array(4).fill(`${version} installed`))
-    await hosts.on('s1', `cp ${PACKAGES}/current.deb flotilla_${packageFile.version}_amd64.deb`)
     const commands = commandsBelow('operations/upgrading.md', 'Procedure').map(({ text }) => text)
     await hosts.expect('s1', commands.join(' && '), 0, /upgraded 4 of 4 hosts/)
     assert.equal(await hosts.versions(ALL), Array(4).fill(`${packageFile.version} installed`))

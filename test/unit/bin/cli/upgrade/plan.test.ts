@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
+  findOldestRelease,
   type Host,
   leaderLast,
   needsBootstrap,
@@ -111,6 +112,14 @@ test('a package that suits no host is not left for the hosts that are off', () =
   const off = { ...machine('off'), error: 'is not Ready' }
   assert.is(planFor([server('s1', { order: 'newer' }), off], announced('0.4.0'), [file()]).canRollOut, false)
   assert.is(planFor([server('s1', SAME), off], announced('0.3.0'), [file()]).canRollOut, true)
+})
+
+test('the oldest release is that of any host or server that reports one', () => {
+  const upgraded = server('s1', { version: '0.10.0' })
+  assert.is(findOldestRelease([upgraded, machine('m1', { version: '0.9.0' })], announced('0.10.0')), '0.9.0')
+  assert.is(findOldestRelease([upgraded], announced('0.10.0', '0.4.0', undefined)), '0.4.0')
+  assert.is(findOldestRelease([upgraded, machine('m1', { version: undefined }, '0.3.0')], []), '0.3.0')
+  assert.is(findOldestRelease([], announced(undefined)), '0.1.0')
 })
 
 test.run()
