@@ -22,12 +22,17 @@ const MANIFESTS = `
 {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}}, spec: {
   containers: [{name: main, image: web}], initContainers: [{name: proxy, image: proxy, restartPolicy: Always, resources: {requests: {cpu: 100m}}}]}}}}
 ---
+{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: built-in}, spec: {controller: flotilla.dev/ingress}}
+---
 {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web, annotations: {nginx.ingress.kubernetes.io/limit-rps: '5'}},
-  spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}}
+  spec: {ingressClassName: built-in, defaultBackend: {service: {name: web, port: {number: 80}}}}}
 ---
 {apiVersion: v1, kind: Secret, metadata: {name: token, annotations: {kubernetes.io/service-account.name: default}}, type: kubernetes.io/service-account-token}
 ---
-{apiVersion: v1, kind: Secret, metadata: {name: password}, stringData: {password: sextant}}`
+{apiVersion: v1, kind: Secret, metadata: {name: password}, stringData: {password: sextant}}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: planner},
+  rules: [{apiGroups: ['*'], resources: [machines, leases, units], verbs: [get, list]}]}`
 /** The machine has no agent, so it is not Ready. */
 const BEFORE_0_4 = ['machine/m1', 'deployment/default/web', 'unit/db.service']
 const AFFECTED: Readonly<Record<ReleaseVersion, readonly string[]>> = {
@@ -87,7 +92,7 @@ for (const version of Object.keys(RELEASE_COMMITS) as ReleaseVersion[])
 test('a kind that the user may not list is reported as unchecked', async () => {
   await using fleet = await startFleet('0.4.0')
   await createObjects(fleet, '0.4.0')
-  const { stdout } = await flotilla(['user', 'create', 'anna', '--role', 'view'], fleet)
+  const { stdout } = await flotilla(['user', 'create', 'anna', '--role', 'planner'], fleet)
   const kubeconfig = join(writeProject('anna', { kubeconfig: stdout }), 'kubeconfig')
   const warnings = await readWarnings(kubeconfig)
   assert.match(warnings, /did not check for roles for volumes .*: cannot list roles: .*forbidden/i, warnings)

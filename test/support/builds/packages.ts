@@ -76,7 +76,8 @@ export async function buildReleasePackage(version: ReleaseVersion): Promise<stri
 export function buildReleaseProgram(version: ReleaseVersion): Promise<string> {
   return buildOnce({ kind: `program-${version}`, inputs: listReleaseInputs(version) }, async (output) => {
     const tree = await extractCommit(RELEASE_COMMITS[version])
-    await runBuild('bash bin/scripts/ensure-built.sh; cp -a dist manifests prebuilds "$OUT"', tree, output)
+    // Release 0.1.0 has the script in another directory.
+    await runBuild('bash "$(find bin -name ensure-built.sh)"; cp -a dist manifests prebuilds "$OUT"', tree, output)
   })
 }
 
