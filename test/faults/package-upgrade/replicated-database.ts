@@ -19,8 +19,8 @@ const CLIENTS = ['session', 'connection'] as const
 const WRITE_ROWS = `insert_row() { echo "INSERT INTO writes VALUES ('$1') RETURNING name;"; }
 trap 'exit 0' TERM
 exec 2>&1
-while sleep 0.1; do insert_row session-$((++row)); done | psql -qAt &
-while sleep 0.3; do insert_row connection-$((++row)) | psql -qAt; done &
+while sleep 0.1; do ((++row)); insert_row session-$row; done | psql -qAt &
+while sleep 0.3; do ((++row)); insert_row connection-$row | psql -qAt; done &
 wait`
 const WRITER = {
   apiVersion: 'v1',
@@ -87,7 +87,9 @@ export class ReplicatedDatabase {
   }
 
   async #readWriterLog(): Promise<string[]> {
-    return (await this.#hosts.on('s1', 'flotilla logs pod/writer -n db --tail all')).split('\n')
+    const log = await this.#hosts.on('s1', 'flotilla logs pod/writer -n db --tail all')
+    // A message follows the time, the machine and the container.
+    return [...log.matchAll(/ main: (.*)$/gm)].map(([, message = '']) => message)
   }
 
   #describeMembers(): Promise<string[]> {
