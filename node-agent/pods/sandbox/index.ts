@@ -70,7 +70,7 @@ export function createSandboxes(options: SandboxesOptions): Sandboxes {
   const memory = readMachineMemory()
   const runtimeDefaults = createRuntimeDefaults(docker)
   const findSharedParent = async () =>
-    isConfined && !hasOwnCgroupParent() ? sharedCgroupParent(await docker.cgroupDriver()) : undefined
+    isConfined && !(await hasOwnCgroupParent()) ? sharedCgroupParent(await docker.cgroupDriver()) : undefined
   const onWarning = ({ metadata }: Readonly<Pod>, warning: { reason: string; message: string }) =>
     events.record({ apiVersion: 'v1', kind: 'Pod', metadata }, { type: 'Warning', ...warning })
   return {
