@@ -6,7 +6,7 @@ import type { Order } from '../failover/site/client.ts'
 import { findPrimary } from '../failover/site/leaders.ts'
 import { hasFailed } from '../failover/site/outage.ts'
 import { NAMESPACE, type Site } from '../failover/site/setup.ts'
-import { HOSTS } from '../power/fleet.ts'
+import { HOSTS, type PowerFleet } from '../power/fleet.ts'
 
 /** Runs on every host, so that a Unit is among the bystanders. */
 export const IDLE_UNIT = {
@@ -20,8 +20,6 @@ const MAX_GAP_MS = 5_000
 const SAMPLE_INTERVAL_MS = 250
 const READ = { timeoutMs: 30_000 }
 const SERVICES = "'flotilla-*' docker.service containerd.service systemd-journald.service idle.service"
-const LIST_SERVICES = `systemctl list-units --type service --state running --plain --no-legend ${SERVICES} |
-  while read -r name _; do echo "$name $(systemctl show --value --property InvocationID "$name")"; done`
 
 export interface Impact {
   /** One line. */
@@ -32,6 +30,19 @@ export interface Impact {
   readonly faults: readonly string[]
 }
 
+/** Returns a line that changes if the pod is replaced or restarts. */
+export function describePod({ metadata, status }: Pod): string {
+  const restarts = status?.containerStatuses?.map(({ restartCount }) => restartCount)
+  return `pod ${metadata.name} ${metadata.uid} ${status?.phase}, ${restarts} restarts`
+}
+
+/** Returns a line for each running service that matches the arguments of systemctl. It changes with a restart. */
+export async function describeServices(fleet: PowerFleet, host: string, patterns: string): Promise<string[]> {
+  const script = `systemctl list-units --type service --state running --plain --no-legend ${patterns} |
+    while read -r name _; do echo "${host} $name $(systemctl show --value --property InvocationID "$name")"; done`
+  return (await fleet.on(host, script)).split('\n')
+}
+
 /** Returns lines that change if a machine is lost, a pod or service restarts, or the database fails over. */
 async function describeBystanders({ fleet }: Site): Promise<string[]> {
   const lines = [`primary ${(await findPrimary(fleet)).pod}`]
@@ -39,12 +50,8 @@ async function describeBystanders({ fleet }: Site): Promise<string[]> {
     const ready = status?.conditions?.find(({ type }) => type === 'Ready')
     lines.push(`machine ${metadata.name} Ready=${ready?.status} since ${ready?.lastTransitionTime}`)
   }
-  for (const { metadata, status } of (await fleet.admin.list(Pod, { namespace: NAMESPACE })).items) {
-    const restarts = status?.containerStatuses?.map(({ restartCount }) => restartCount)
-    lines.push(`pod ${metadata.name} ${metadata.uid} ${status?.phase}, ${restarts} restarts`)
-  }
-  for (const host of HOSTS)
-    for (const service of (await fleet.on(host, LIST_SERVICES)).split('\n')) lines.push(`${host} ${service}`)
+  for (const pod of (await fleet.admin.list(Pod, { namespace: NAMESPACE })).items) lines.push(describePod(pod))
+  for (const host of HOSTS) lines.push(...(await describeServices(fleet, host, SERVICES)))
   return lines
 }
 

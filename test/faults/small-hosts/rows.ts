@@ -24,6 +24,8 @@ export interface Load {
   readonly kind: WorkloadKind
   readonly resource: Pick<Resource, 'name' | 'needsVolume'>
   readonly rate: number
+  /** Pins the workload. */
+  readonly host?: string
 }
 
 export interface Row extends Load {
@@ -41,6 +43,8 @@ const RESOURCES: readonly Resource[] = [
   { name: 'disk', unit: 'MiB', fast: 500, slow: 100, isFinite: true, words: /disk|space/i, needsVolume: true },
   { name: 'inodes', unit: 'files', fast: 10_000, slow: 1_000, isFinite: true, words: /inodes/, needsVolume: true },
 ]
+
+const HOST_LABEL = 'kubernetes.io/hostname'
 
 export const LOAD_PROGRAM = readFileSync(join(import.meta.dirname, 'load.pl'), 'utf8')
 /** Where Units find the program. */
@@ -67,17 +71,18 @@ export function referenceTo({ kind, name }: Load): string {
   return kind === 'pod' ? `deployment/${name}` : `unit/${name}.service`
 }
 
-function unitManifest({ name, resource, rate }: Load, address: string): object {
+function unitManifest({ name, resource, rate, host }: Load, address: string): object {
   const content = [
     '[Service]',
     `ExecStart=/usr/bin/perl ${LOAD_PATH} ${resource.name} ${rate} /var/lib/${name}/load-files ${address}`,
     'Restart=always',
     ...(resource.needsVolume ? [`StateDirectory=${name}`] : []),
   ].join('\n')
-  return { apiVersion: 'flotilla.dev/v1', kind: 'Unit', metadata: { name: `${name}.service` }, spec: { content } }
+  const spec = { content, ...(host && { placement: { machineSelector: { matchLabels: { [HOST_LABEL]: host } } } }) }
+  return { apiVersion: 'flotilla.dev/v1', kind: 'Unit', metadata: { name: `${name}.service` }, spec }
 }
 
-function podManifests({ name, resource, rate }: Load, address: string, image: string): object[] {
+function podManifests({ name, resource, rate, host }: Load, address: string, image: string): object[] {
   // Kubernetes reads "$$" in a command as an escaped "$".
   const program = LOAD_PROGRAM.replaceAll('$$', () => '$$$$')
   const command = ['perl', '-e', program, resource.name, String(rate), '/data/load-files', address]
@@ -85,9 +90,10 @@ function podManifests({ name, resource, rate }: Load, address: string, image: st
   const volumeMounts = volumes.map((volume) => ({ name: volume.name, mountPath: '/data' }))
   const container = { name: 'main', image, command, volumeMounts, securityContext: { runAsUser: 0 } }
   const labels = { app: name }
+  const pinning = host && { nodeSelector: { [HOST_LABEL]: host } }
   const template = {
     metadata: { labels },
-    spec: { terminationGracePeriodSeconds: 1, containers: [container], volumes },
+    spec: { terminationGracePeriodSeconds: 1, containers: [container], volumes, ...pinning },
   }
   const deployment = {
     apiVersion: 'apps/v1',

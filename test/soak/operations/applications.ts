@@ -10,6 +10,7 @@ export const WITH_ROWS = [...STORES, SHOP] as const
 export const APPLICATIONS = [...WITH_ROWS, ...REPLICATED] as const
 /** The tenant's Compose project, and its namespace. */
 export const PROJECT = 'board'
+export const PROJECT_LABEL = 'pod-security.kubernetes.io/enforce=baseline'
 export const COMPOSE_SERVICES = ['web', 'notes'] as const
 
 export type StoreName = (typeof STORES)[number]

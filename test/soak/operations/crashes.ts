@@ -4,8 +4,9 @@ import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { POWER_CUT } from '../../faults/failover/site/outage.ts'
 import type { Injector } from '../faults.ts'
 import type { FaultKind } from '../schedule.ts'
+import { breakLink, chooseLink } from './links.ts'
 import { type Operator, patienceMs } from './operator.ts'
-import { type Crash, type DiskFault, isDiskFault, type Operation, type Step } from './schedule.ts'
+import { type Crash, type DiskFault, isDiskFault, isLinkFault, type Operation, type Step } from './schedule.ts'
 import { expectFailover, findPrimaryHost } from './shop.ts'
 
 export interface StartedCrash {
@@ -29,6 +30,7 @@ async function chooseVictims(observer: Operator, { kind }: Crash, operations: re
   const members = [...fleet.members.keys()]
   if (kind === 'power-off-all') return members
   if (kind === 'power-off-primary') return [await findPrimaryHost(observer)]
+  if (isLinkFault(kind)) return await chooseLink(observer, kind)
   const candidates = SERVER_CRASHES.includes(kind) ? fleet.withRole('server') : members
   const involved = operations.flatMap(({ subject }) => fleet.hostsOf(subject))
   return [observer.step.random.pick([...candidates, ...involved.filter((host) => candidates.includes(host))])]
@@ -73,6 +75,7 @@ async function failHosts(observer: Operator, { kind, afterS }: Crash, victims: r
   await observer.pause(afterS * 1_000)
   report(`  ${victims.join(', ')}: ${kind}`)
   if (isDiskFault(kind)) await breakDisk(observer, host, kind)
+  else if (isLinkFault(kind)) await breakLink(observer, victims, kind)
   else if (kind === 'power-off-primary') await powerCycle(observer, victims, () => expectFailover(observer, host))
   else await powerCycle(observer, victims, () => pauseBetween(observer, POWER_OFF_S))
   report(`  ${victims.join(', ')}: repaired`)

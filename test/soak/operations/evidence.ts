@@ -61,7 +61,7 @@ export interface Stop extends Span {
 export interface PlayedStep extends Span {
   readonly number: number
   readonly name: string
-  /** Whether a process or a host crashed, or a disk failed. */
+  /** Whether a process or a host crashed, or a disk or a link failed. */
   readonly hasCrash: boolean
   readonly hasReboot: boolean
   /** Whether an operation may have evicted the primary of the replicated database. */

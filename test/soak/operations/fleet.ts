@@ -20,7 +20,7 @@ const PACKAGES = [
 ]
 /** `apply --atomic` may wait five minutes for a change and five for its revert. An upgrade takes 90 s for each host. */
 const COMMAND_LIMIT_S = 660
-const KILLED = 137
+export const KILLED = 137
 
 export class Fleet {
   readonly hosts: SshHosts

@@ -6,7 +6,7 @@ import { startRestServer } from '../../support/backups/backup-repository.ts'
 import { writeFiles } from '../../support/compose/compose.ts'
 import { startReceiver } from '../../support/network/receiver.ts'
 import { BUSYBOX } from '../fleet.ts'
-import { PROJECT } from './applications.ts'
+import { PROJECT, PROJECT_LABEL } from './applications.ts'
 import { findPostgresql } from './backups.ts'
 import type { Notification } from './evidence.ts'
 import { composeUp } from './kinds/compose.ts'
@@ -47,7 +47,7 @@ async function buildImages({ run: { fleet } }: Operator): Promise<string[]> {
 async function deployProject(operator: Operator): Promise<void> {
   const { fleet, versions } = operator.run
   await fleet.power.kubectl(`create namespace ${PROJECT}`)
-  await fleet.power.kubectl(`label namespace ${PROJECT} pod-security.kubernetes.io/enforce=baseline`)
+  await fleet.power.kubectl(`label namespace ${PROJECT} ${PROJECT_LABEL}`)
   await operator.achieve(`flotilla user create tenant --role edit -n ${PROJECT} >${TENANT_KUBECONFIG}`)
   writeFiles(fleet.hosts.directory, { 'web/Dockerfile': WEB_DOCKERFILE })
   await composeUp(operator, versions.web)

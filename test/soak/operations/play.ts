@@ -24,7 +24,7 @@ import { settle } from './settle.ts'
 
 const NOTIFY_AFTER_MS = 5_000
 const DIAGNOSED =
-  'machines,units,pods,deployments,statefulsets,pvc,pv,volumebackups,volumetransfers,datacopies,endpointslices,dnsnames,events'
+  'machines,units,pods,deployments,statefulsets,pvc,pv,volumebackups,volumetransfers,datacopies,rollouts,endpointslices,dnsnames,events'
 
 class Player {
   readonly #run: Run

@@ -1,5 +1,5 @@
 /** The site of the failover test: orders in the manual's replicated PostgreSQL, behind a name that the fleet maintains. */
-import type { Pod } from '../../../crds/kubernetes/index.ts'
+import type { ConfigMap, Pod } from '../../../crds/kubernetes/index.ts'
 import { NAMESPACE } from '../../faults/failover/site/setup.ts'
 import { SHOP } from './applications.ts'
 import type { Evidence } from './evidence.ts'
@@ -13,6 +13,16 @@ export function findPrimaryHost(operator: Operator): Promise<string> {
     const { items } = await operator.query<{ items: Pod[] }>(`flotilla get pods -n ${NAMESPACE} -l role=master`)
     if (items.length !== 1) throw new Error(`the database has ${items.length} primaries`)
     return items[0]?.spec.nodeName ?? ''
+  })
+}
+
+/** Patroni names the member in an annotation. */
+export function findSynchronousStandbyHost(operator: Operator): Promise<string> {
+  return operator.persist(async () => {
+    const { metadata } = await operator.query<ConfigMap>(`flotilla get configmap pg-sync -n ${NAMESPACE}`)
+    const name = metadata.annotations?.sync_standby
+    if (!name) throw new Error('the database has no synchronous standby')
+    return (await operator.query<Pod>(`flotilla get pod ${name} -n ${NAMESPACE}`)).spec.nodeName ?? ''
   })
 }
 

@@ -60,8 +60,13 @@ export async function limitMachine(dataDir: string, machine: string, limits: Mac
   const pids = await findMachineCgroup(dataDir, machine, 'pids')
   await writeFile(join(pids.directory, 'pids.max'), String(limits.tasks))
 
+  await limitMachineMemory(dataDir, machine, limits.memoryBytes)
+}
+
+/** Like `limitMachine`, but leaves the CPU time and the tasks unlimited. */
+export async function limitMachineMemory(dataDir: string, machine: string, memoryBytes: number): Promise<void> {
   const { version, directory } = await findMachineCgroup(dataDir, machine, 'memory')
-  const bytes = String(limits.memoryBytes)
+  const bytes = String(memoryBytes)
   await writeFile(join(directory, version === 1 ? 'memory.limit_in_bytes' : 'memory.max'), bytes)
   // The file of v1 limits the sum of memory and swap. Neither exists in a kernel without swap accounting.
   const swapFile = join(directory, version === 1 ? 'memory.memsw.limit_in_bytes' : 'memory.swap.max')

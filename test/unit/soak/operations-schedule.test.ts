@@ -29,13 +29,32 @@ test('every kind of operation occurs before any repeats', () => {
   assert.is(new Set(operations.slice(0, KIND_COUNT).map(({ kind }) => kind)).size, KIND_COUNT)
 })
 
-test("every seed begins with the tenant's commands, both power cuts and a bad disk, and with no long operation", () => {
+test('the first eight steps of every seed have the required subjects, and no operation on machines', () => {
+  const operations = [/^compose$/m, /^leak-/m, /^killed-/m, /^delete-namespace/m, /^restore-server:/m]
+  const crashes = [/\+power-off-primary$/m, /\+power-off-all$/m, /-disk$/m, /(-udp|-link)$/m]
   for (let seed = 1; seed <= 100; seed++) {
-    const opening = firstSteps(seed, 4).map(formatStep).join('\n')
-    for (const subject of [/^compose$/m, /\+power-off-primary$/m, /\+power-off-all$/m, /-disk$/m])
-      assert.match(opening, subject)
-    assert.not.match(opening, /machine|server|drain|reboot|upgrade|rotate-ca/)
+    const opening = firstSteps(seed, 8).map(formatStep).join('\n')
+    for (const subject of [...operations, ...crashes]) assert.match(opening, subject)
+    assert.not.match(opening, /machine|(replace|lose)-server|drain|reboot|upgrade|rotate-ca/)
   }
+})
+
+test('a leak and a restore of the server never have a crash, which would excuse their failed requests', () => {
+  const names = firstSteps(1, 2_000).map(formatStep)
+  const leaks = names.filter((name) => name.includes('leak-'))
+  assert.ok(leaks.some((name) => name.includes('+')))
+  for (const name of leaks) assert.not.match(name, /power-off|-disk|-udp|-link|kill-|drain|reboot|upgrade/)
+  for (const name of names.filter((one) => one.includes('restore-server'))) assert.not.match(name, '+')
+})
+
+test('a killed deployment and a deleted namespace occur alone, with another operation and with a crash', () => {
+  const steps = firstSteps(1, 2_000)
+  for (const kind of ['killed-deploy', 'killed-broken', 'delete-namespace']) {
+    const own = steps.filter(({ operations }) => operations.some((one) => one.kind === kind))
+    const shapes = own.map(({ operations, crash }) => `${operations.length}${crash ? ' and a crash' : ''}`)
+    assert.equal([...new Set(shapes)].sort(), ['1', '1 and a crash', '2', '2 and a crash'], kind)
+  }
+  assert.not.ok(canRunTogether({ kind: 'delete-namespace', subject: 'db' }, { kind: 'backup', subject: 'notes' }))
 })
 
 test('some steps have a crash, and some two operations that change different things', () => {
@@ -57,6 +76,8 @@ test('a mistyped step is refused with the choices', () => {
   assert.throws(() => parseSteps('backup:web', 1), /backup takes db, ledger, notes/)
   assert.throws(() => parseSteps('power-off', 1), /needs an operation/)
   assert.throws(() => parseSteps('lose-server+fail-disk', 1), /leaves the other hosts in service/)
+  assert.throws(() => parseSteps('drain+drop-udp', 1), /leaves the other hosts in service/)
+  assert.throws(() => parseSteps('leak-pod+kill-agent', 1), /cannot have a crash/)
 })
 
 test('remedies are the complete commands in an output', () => {

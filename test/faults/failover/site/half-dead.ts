@@ -39,7 +39,7 @@ const FLAP_MS = 10_000
 const PAUSE_MS = 60_000
 const SMALLER_MTU = 1_280
 /** Covers four interruptions of the flapping link, and the end of the pause. */
-const OBSERVATION_MS = 75_000
+export const OBSERVATION_MS = 75_000
 const ENTRY_START = /^(?= {2}\d\d:\d\d:\d\d )/m
 
 async function drop(fleet: PowerFleet, matches: readonly string[]): Promise<Repair> {
@@ -99,21 +99,31 @@ async function pause(target: Target): Promise<Repair> {
   return () => resumed
 }
 
+export const DROPPED_UDP: PartialFault = {
+  name: 'dropped UDP',
+  cause: /allow UDP port/,
+  begin: ({ fleet, host }) => drop(fleet, [`ip daddr ${fleet.address(host)} ip protocol udp`]),
+}
+
+export const ONE_WAY_LINK: PartialFault = {
+  name: 'one-way link',
+  cause: /lost its direct link/,
+  begin: ({ fleet, host, partner }) =>
+    drop(fleet, [`ip saddr ${fleet.address(partner)} ip daddr ${fleet.address(host)}`]),
+}
+
+export const FLAPPING_LINK: PartialFault = {
+  name: 'flapping link',
+  cause: /lost repeatedly|keeps failing|recent failures/,
+  begin: flap,
+}
+
 export const PARTIAL_FAULTS: readonly PartialFault[] = [
   { name: 'hung disk', cause: /disk.*does not respond/, begin: hangDisk },
   { name: 'read-only disk', cause: /read-only/, begin: makeReadOnly },
-  {
-    name: 'dropped UDP',
-    cause: /allow UDP port/,
-    begin: ({ fleet, host }) => drop(fleet, [`ip daddr ${fleet.address(host)} ip protocol udp`]),
-  },
-  {
-    name: 'one-way link',
-    cause: /lost its direct link/,
-    begin: ({ fleet, host, partner }) =>
-      drop(fleet, [`ip saddr ${fleet.address(partner)} ip daddr ${fleet.address(host)}`]),
-  },
-  { name: 'flapping link', cause: /lost repeatedly|keeps failing|recent failures/, begin: flap },
+  DROPPED_UDP,
+  ONE_WAY_LINK,
+  FLAPPING_LINK,
   { name: 'smaller MTU', cause: /smaller MTU/, begin: dropLargePackets },
   { name: 'pause of 60 s', cause: /stopped renewing its lease/, begin: pause },
 ]
@@ -129,6 +139,14 @@ export interface Effect {
   /** The output of `status --since`, and its entry that names the host and the cause. */
   readonly timeline: string
   readonly cause: string | undefined
+}
+
+/** Returns the entry in the output of `status --since` that names the host and the cause of its fault. */
+export function findCause(timeline: string, fault: PartialFault, host: string): string | undefined {
+  const entries = timeline.split(ENTRY_START).map((entry) => entry.trim().replace(/\s+/g, ' '))
+  // The problems of other machines mention the host too.
+  const subject = new RegExp(`(machine/|pods of |link to )${host}`)
+  return entries.findLast((entry) => subject.test(entry) && fault.cause.test(entry))
 }
 
 /** Keeps the fault until the site has recovered by itself. Then repairs the host, as an operator would. */
@@ -151,10 +169,7 @@ export async function endureFault(site: Site, fault: PartialFault, victim: Victi
 
     const seconds = Math.ceil((performance.now() - startMs) / 1_000)
     const { output: timeline } = await fleet.shell(`flotilla status --since ${seconds}s`)
-    const entries = timeline.split(ENTRY_START).map((entry) => entry.trim().replace(/\s+/g, ' '))
-    // The problems of other machines mention the host too.
-    const subject = new RegExp(`(machine/|pods of |link to )${host}`)
-    const cause = entries.findLast((entry) => subject.test(entry) && fault.cause.test(entry))
+    const cause = findCause(timeline, fault, host)
     // An order fits into a small packet, but the list of all orders does not.
     for (const address of await client.resolve()) await client.request(address, 'GET')
     const lostOrders = await findLostOrders(site)

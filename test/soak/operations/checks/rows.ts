@@ -32,7 +32,7 @@ function findRestores({ commands, steps }: Writes): Restore[] {
   })
 }
 
-const isAcknowledged = ({ row, error }: HttpResult): boolean => row !== undefined && error === undefined
+export const isAcknowledged = ({ row, error }: HttpResult): boolean => row !== undefined && error === undefined
 
 /** The writes that were acknowledged before the reading began, and that neither it nor a restore accounts for. */
 function findMissing(reading: Reading, requests: readonly HttpResult[], allRestores: readonly Restore[]): HttpResult[] {

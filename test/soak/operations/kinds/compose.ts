@@ -6,9 +6,12 @@ import { type Operator, patienceMs } from '../operator.ts'
 import { asTenant } from '../tenant.ts'
 import { expectVersion, restart, writeComposeFile } from './deployments.ts'
 
+/** Returns the command that the effect is attributed to. */
+type Action = () => Promise<CommandResult>
+
 const WAIT = '--wait --min-ready 2s'
 
-const compose = (args: string): string => asTenant(`flotilla compose ${args}`)
+export const compose = (args: string): string => asTenant(`flotilla compose ${args}`)
 
 /** Builds and deploys a version of the replicated service. */
 export async function composeUp(operator: Operator, version: string): Promise<CommandResult> {
@@ -31,10 +34,10 @@ async function deployAndRollBack(operator: Operator): Promise<void> {
 }
 
 /** The check `rows` shows that the volume has been kept. */
-async function stopAndResume(operator: Operator, verb: string, resume: () => Promise<CommandResult>): Promise<void> {
+export async function stopAndResume(operator: Operator, stopProject: Action, resume: Action): Promise<void> {
   const { fleet, clients, evidence } = operator.run
   const fromMs = Date.now()
-  const stop = await operator.achieve(compose(verb))
+  const stop = await stopProject()
   const findRunning = (): string => COMPOSE_SERVICES.filter((name) => fleet.hostsOf(name).length > 0).join() || 'none'
   await operator.expect(stop, 'the running services', 'none', findRunning, 0)
 
@@ -68,11 +71,15 @@ async function writeRow(operator: Operator, verb: string): Promise<void> {
 
 export async function runComposeCommands(operator: Operator): Promise<void> {
   const { run, step } = operator
+  const command =
+    (args: string): Action =>
+    () =>
+      operator.achieve(compose(args))
   const tasks = [
     () => deployAndRollBack(operator),
     () => restart(operator, 'web', compose('restart web')),
-    () => stopAndResume(operator, 'stop', () => operator.achieve(compose('start --wait'))),
-    () => stopAndResume(operator, 'down', () => composeUp(operator, run.versions.web)),
+    () => stopAndResume(operator, command('stop'), command('start --wait')),
+    () => stopAndResume(operator, command('down'), () => composeUp(operator, run.versions.web)),
     () => writeRow(operator, 'run --rm'),
     () => writeRow(operator, 'exec'),
   ]

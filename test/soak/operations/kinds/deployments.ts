@@ -55,7 +55,7 @@ export function expectVersion(operator: Operator, command: CommandResult, name: 
   return operator.expect(command, `the versions of ${name}`, operator.run.versions[name], readVersions, withinMs)
 }
 
-async function rollOut(operator: Operator, application: DeployedName, version: string): Promise<void> {
+export async function rollOut(operator: Operator, application: DeployedName, version: string): Promise<void> {
   const flag = operator.step.random.pick(['--wait', '--atomic'])
   const command = await operator.achieve(`${applyCommand(operator.run, application, version)} ${flag} --min-ready 2s`)
   operator.run.versions[application] = version
@@ -66,10 +66,12 @@ export function deploy(operator: Operator, application: DeployedName): Promise<v
   return rollOut(operator, application, `v${operator.step.number}`)
 }
 
+/** How long a deployment of the broken version waits. */
+export const brokenTimeoutS = (): number => Math.round(scaledTimeout(BROKEN_TIMEOUT_MS) / 1_000)
+
 function applyBroken(operator: Operator, application: DeployedName, flag: string): Promise<CommandResult> {
-  const timeoutS = Math.round(scaledTimeout(BROKEN_TIMEOUT_MS) / 1_000)
   return operator.attempt(
-    `${applyCommand(operator.run, application, BROKEN)} ${flag} --timeout ${timeoutS}s`,
+    `${applyCommand(operator.run, application, BROKEN)} ${flag} --timeout ${brokenTimeoutS()}s`,
     'failure',
   )
 }

@@ -4,6 +4,7 @@ import type { Operator } from '../operator.ts'
 import type { KINDS, Operation, OperationKind } from '../schedule.ts'
 import { runComposeCommands } from './compose.ts'
 import { backUp, changePolicy, move, restore } from './data.ts'
+import { deleteNamespace } from './deleted-namespace.ts'
 import {
   causeOutage,
   deploy,
@@ -12,8 +13,11 @@ import {
   deployBrokenAtomically,
   restart,
 } from './deployments.ts'
+import { killBrokenDeployment, killGoodDeployment } from './killed-deployment.ts'
+import { leak } from './leak.ts'
 import { addMachine, drain, drainWithVolumes, lose, rebalance, reboot, replace } from './machines.ts'
 import { rotateBackupKey, rotateCa, rotateSecrets, upgrade } from './maintenance.ts'
+import { restoreServer } from './restored-server.ts'
 
 type SubjectOf<Kind extends OperationKind> = (typeof KINDS)[Kind] extends { subjects: readonly (infer Subject)[] }
   ? Subject
@@ -24,10 +28,15 @@ const IMPLEMENTATIONS: { readonly [Kind in OperationKind]: Implementation<Subjec
   deploy,
   'broken-atomic': deployBrokenAtomically,
   'broken-wait': deployBrokenAndUndo,
+  'killed-deploy': killGoodDeployment,
+  'killed-broken': killBrokenDeployment,
   undo: deployAndUndo,
   restart,
   compose: runComposeCommands,
   outage: causeOutage,
+  'leak-pod': (operator, store) => leak(operator, store, 'pod'),
+  'leak-unit': (operator, store) => leak(operator, store, 'unit'),
+  'delete-namespace': deleteNamespace,
   backup: backUp,
   restore,
   move,
@@ -41,6 +50,7 @@ const IMPLEMENTATIONS: { readonly [Kind in OperationKind]: Implementation<Subjec
   'replace-server': (operator, store) => replace(operator, store, 'server'),
   'lose-machine': (operator, store) => lose(operator, store, 'machine'),
   'lose-server': (operator, store) => lose(operator, store, 'server'),
+  'restore-server': restoreServer,
   'rotate-secrets': rotateSecrets,
   'rotate-backup-key': rotateBackupKey,
   'rotate-ca': rotateCa,
