@@ -66,7 +66,7 @@ export interface PlayedStep extends Span {
   readonly hasReboot: boolean
   /** Whether an operation may have evicted the primary of the replicated database. */
   readonly hasEvictions: boolean
-  /** The stores whose machine was destroyed. */
+  /** The stores whose machine was destroyed, or that were deployed again without their data. */
   readonly lostStores: readonly StoreName[]
   /** Why an operation could not be completed, or the fleet did not settle. */
   readonly failures: readonly string[]

@@ -59,6 +59,8 @@ export class Operator {
   readonly step: StepSettings
   /** Set by an operation that destroys a member. */
   lostStores: readonly StoreName[] | undefined
+  /** Set by an operation that starts a store on a new volume before it brings the data back. */
+  emptiedStores: readonly StoreName[] = []
   /** Set by an operation that adds a host. */
   hasAddedHost = false
   #killAfterS: number | undefined

@@ -75,7 +75,7 @@ class Player {
       hasCrash,
       hasReboot,
       hasEvictions: operations.some(evictsPods),
-      lostStores: lostStores ?? [],
+      lostStores: [...(lostStores ?? []), ...operator.emptiedStores],
       failures,
       load,
     })

@@ -65,7 +65,7 @@ export function judgeRows(evidence: Writes & Pick<Evidence, 'readings'>): Findin
   }
 }
 
-/** Between the loss of its machine and its restore, an application may run without its data, and be backed up so. */
+/** Between the loss of its volume and its restore, an application may run without its data, and be backed up so. */
 export function judgeBackups(evidence: Writes & Pick<Evidence, 'backups'>): Finding {
   const { requests, steps, backups } = evidence
   const restores = findRestores(evidence)

@@ -19,6 +19,7 @@ async function undoDeletion(operator: Operator): Promise<void> {
 
 /** The service starts on a new volume, which must not go unnoticed. */
 async function deployWithoutData(operator: Operator): Promise<void> {
+  operator.emptiedStores = ['notes']
   const command = await composeUp(operator, operator.run.versions.web)
   const readReport = async (): Promise<string> => {
     const { problems } = await operator.query<FleetReport>('flotilla status --all')
