@@ -71,7 +71,7 @@ async function waitForEnd(operator: Operator, { rollout }: Killed): Promise<Roll
   }
 }
 
-/** A failure that no command has printed is a problem until one has. */
+/** The killed command has not printed the failure, so it is a problem until the operator dismisses it. */
 async function expectFailureReported(operator: Operator, { command, name }: Killed): Promise<void> {
   const readReport = async (): Promise<string> => {
     const { problems } = await operator.query<FleetReport>('flotilla status --all')
@@ -99,6 +99,8 @@ async function killDeployment(operator: Operator, application: DeployedName, ver
   if (!hasSucceeded && command.exitCode === KILLED) await expectFailureReported(operator, killed)
   const attach = asUserOf(command.text, `flotilla apply --attach ${rollout}`)
   await operator.attempt(attach, hasSucceeded ? 'success' : 'failure')
+  if (hasSucceeded) return
+  await operator.achieve(asUserOf(command.text, `flotilla delete rollout ${rollout}`), { alreadyDone: /not found/ })
 }
 
 export function killGoodDeployment(operator: Operator, application: DeployedName): Promise<void> {
