@@ -1,12 +1,13 @@
 /** Reads and changes DataCopies for the volume commands. */
 
 import { type BackupSource, sourceKey, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
-import { DATA_COPIES } from '../../../lib/client/resources.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { DATA_COPIES, NAMESPACES } from '../../../lib/client/resources.ts'
 import { type Copy, copiesOf } from '../../../lib/domain/data-copies/copies.ts'
 import { hasFeature, requireFeature } from '../../../lib/domain/operations/client/fleet-info.ts'
 import { follow } from '../../../lib/domain/operations/client/follow.ts'
 import { warnIfForbidden } from '../../../lib/domain/operations/client/forbidden.ts'
-import { listObjects, patchObject } from '../../../lib/domain/operations/client/objects.ts'
+import { listObjects, patchObject, readObject } from '../../../lib/domain/operations/client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { listRelocated } from './backups.ts'
 
@@ -45,6 +46,26 @@ export async function readCopiesIfAllowed(session: Session, owner: BackupSource)
 
 export async function requireCopies(session: Session, owner: BackupSource): Promise<Copy[]> {
   return copiesOf(await listRecords(session, owner.namespace), owner)
+}
+
+/**
+ * Returns the owner's copies once the controller has given each a role and moved it into its namespace, which takes a
+ * moment after that was recreated. At the timeout, returns them as they are.
+ */
+export async function settleCopies(session: Session, owner: BackupSource, copies: Copy[]): Promise<Copy[]> {
+  const isElsewhere = ({ metadata, spec }: Copy): boolean => metadata.namespace !== spec.owner.namespace
+  const willReturn = copies.some(isElsewhere) && (await isActiveNamespace(session, owner.namespace))
+  const isSettled = (copy: Copy): boolean => copy.status?.role !== undefined && !(willReturn && isElsewhere(copy))
+  if (copies.every(isSettled)) return copies
+  session.out.note(`${sourceKey(owner)}: waiting for the records of its copies`)
+  const records = await pollCopies(session, owner.namespace, (all) => copiesOf(all, owner).every(isSettled))
+  return copiesOf(records, owner)
+}
+
+async function isActiveNamespace({ api, signal }: Session, name: string | undefined): Promise<boolean> {
+  if (name === undefined) return false
+  const namespace = await readObject(api, NAMESPACES, name, { signal }).catch(ignoreApiError(403, 404))
+  return namespace !== undefined && namespace.metadata.deletionTimestamp === undefined
 }
 
 /** Throws if the owner has no copy of that name. */

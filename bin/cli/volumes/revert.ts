@@ -16,7 +16,7 @@ import { buildRevertSpec, findRevertObstacle, isReportedLoss } from '../../../li
 import { printable } from '../../../lib/util/printable.ts'
 import type { Session } from '../client/session.ts'
 import { listBackups, resolveSource } from './backups.ts'
-import { getNamedCopy, readCopiesIfAllowed, requireCopies } from './copies.ts'
+import { getNamedCopy, readCopiesIfAllowed, requireCopies, settleCopies } from './copies.ts'
 import { replaceData } from './replaced-data.ts'
 import { type ConsentOptions, confirmRevert, listRevertedWith } from './unnamed-claims.ts'
 import { prepareRevertByTransfer } from './without-records.ts'
@@ -33,14 +33,15 @@ export async function revert(session: Session, word: string, options: Options): 
   const timeoutMs = parseTimeoutMs(options.timeout)
   const target = await resolveSource(session, word, options.namespace)
   const key = sourceKey(target)
-  const copies = await (options.copy === undefined ? readCopiesIfAllowed : requireCopies)(session, target)
-  if (copies === undefined) {
+  const recorded = await (options.copy === undefined ? readCopiesIfAllowed : requireCopies)(session, target)
+  if (recorded === undefined) {
     const requests = await prepareRevertByTransfer(session, target, options.transfer)
     const others = requests.map((request) => request.target.name).filter((name) => name !== target.name)
     await confirmRevert(session, target, others, options)
     return await replaceData(session, requests, timeoutMs)
   }
 
+  const copies = await settleCopies(session, target, recorded)
   const copy = chooseCopy(copies, target, options)
   const { name } = copy.metadata
   if (copy === findCurrent(copies) && isAvailable(copy) && !isDisowned(copy)) {

@@ -247,4 +247,28 @@ test('an import brings back a deleted namespace with its labels and its tenant',
   await run(`volume export pvc/returning/data --to ${tempDir()}/copy`, tenant)
 })
 
+test('a revert directly after the undo of its namespace waits for the record of the copy', async () => {
+  const namespace = 'hasty'
+  const volumeName = await installClaim(namespace)
+  const isRelocated = async () => {
+    const { items } = await fleet.admin.list(DataCopy, { namespace: 'kube-system' })
+    const isKept = items.some(({ metadata, status }) => metadata.name === volumeName && status?.role === 'Kept')
+    return isKept && !(await fleet.admin.list(Namespace)).items.some(({ metadata }) => metadata.name === namespace)
+  }
+  await fleet.admin.delete(Namespace, namespace)
+  await until(isRelocated, { what: 'the deletion', ...SLOW })
+
+  await fleet.stopControllers()
+  await run('undo namespace/hasty')
+  const revert = startCommand(['volume', 'revert', 'pvc/hasty/data'], { kubeconfig: fleet.kubeconfig })
+  try {
+    await until(() => revert.stderr() !== '', { what: 'the first message of the revert', ...SLOW })
+  } finally {
+    fleet.startControllers()
+  }
+  const { code, stderr } = await revert.ended
+  assert.is(code, 0, stderr)
+  assert.is(await locate(namespace, 'data'), join(volumes, volumeName))
+})
+
 test.run()
