@@ -1,5 +1,5 @@
 /** Reads and writes the BackupRepository and its Secret in the registry. */
-import { BackupRepository, REPOSITORY_NAME, REPOSITORY_SECRET } from '../../crds/backup/backup-repository.ts'
+import { BackupRepository, REPOSITORY_NAME, REPOSITORY_SECRET, RETRY_NOW } from '../../crds/backup/backup-repository.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Secret } from '../../crds/kubernetes/index.ts'
 import { encodeCredentials, parseRepository, type Repository } from '../../lib/domain/restic/repository.ts'
@@ -36,7 +36,7 @@ export async function patchRepositoryStatus(registry: Registry, patch: object): 
 
 export async function retryFailedTasks(registry: Registry): Promise<void> {
   const failed = Object.entries(findRepositoryObject(registry)?.status ?? {}).filter(([, task]) => task?.error)
-  const overdue = { lastAttemptTime: new Date(0).toISOString() }
+  const overdue = { lastAttemptTime: RETRY_NOW }
   await patchRepositoryStatus(registry, { status: Object.fromEntries(failed.map(([name]) => [name, overdue])) })
 }
 

@@ -105,6 +105,9 @@ export const BackupRepository = defineKind({
 export type BackupRepository = ObjectOf<typeof BackupRepository>
 export type RepositoryTask = keyof NonNullable<BackupRepository['status']>
 
+/** As the `lastAttemptTime` of a task, it makes the task due at once. */
+export const RETRY_NOW = '1970-01-01T00:00:00.000Z'
+
 export function findDamage({ status }: Readonly<BackupRepository>): Damage | undefined {
   const { damage, url, error, lastAttemptTime } = status?.verification ?? {}
   if (damage || url !== undefined || !error?.includes('repository contains errors')) return damage

@@ -1,5 +1,10 @@
 /** The health of the backup repository. */
-import { type BackupRepository, findDamage, type RepositoryTask } from '../../../crds/backup/backup-repository.ts'
+import {
+  type BackupRepository,
+  findDamage,
+  RETRY_NOW,
+  type RepositoryTask,
+} from '../../../crds/backup/backup-repository.ts'
 import { age } from '../../../crds/kind/age.ts'
 import type { Assessment, Cause, Notice, Problem } from '../../../lib/domain/diagnosis/report.ts'
 import { READ_ONLY } from '../../../lib/domain/restic/repository.ts'
@@ -30,7 +35,8 @@ export function findRepositoryProblems(repository: Readonly<BackupRepository>): 
   const { spec, status } = repository
   const object = toObjectRef(repository)
   const problems: Problem[] = []
-  const add = (summary: string, reason: string, details: string, since?: string): void => {
+  const add = (summary: string, reason: string, details: string, time?: string): void => {
+    const since = time === RETRY_NOW ? undefined : time
     const cause: Cause = { object, category: 'Backup', reason, message: `it ${summary}: ${details}`, since, inputs: [] }
     problems.push({ object, summary, cause, affected: 1 })
   }

@@ -1,6 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { findRepositoryProblems } from '../../../../api-server/diagnosis/health/backup-repository.ts'
 import { observe } from '../../../../api-server/notifications/findings.ts'
+import { type BackupRepository, RETRY_NOW } from '../../../../crds/backup/backup-repository.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { CONTROL_PLANE } from '../../../../lib/domain/diagnosis/report.ts'
 import { completedBackup as backup, recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
@@ -96,6 +98,15 @@ test('suspension hides neither a read-only repository nor damage that release 0.
   const verification = { error: 'restic failed (Fatal: repository contains errors)' }
   const repository = singleton('BackupRepository', { suspend: true, readOnly: true }, { verification })
   assert.equal(await notifiedReasons(repository), ['BackupRepositoryReadOnly', 'VerificationFailed'])
+})
+
+test('a failed task that is being retried has not been failing since 1970', () => {
+  const readSince = (lastAttemptTime: string) => {
+    const repository = singleton('BackupRepository', {}, { imageBackup: { error: 'unreachable', lastAttemptTime } })
+    return findRepositoryProblems(repository as BackupRepository).map(({ cause }) => cause.since)
+  }
+  assert.equal(readSince('2026-01-01T00:00:00Z'), ['2026-01-01T00:00:00Z'])
+  assert.equal(readSince(RETRY_NOW), [undefined])
 })
 
 test('why shows warnings, and restores a dump to a new claim', async () => {
