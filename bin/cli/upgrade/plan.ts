@@ -62,14 +62,19 @@ export function leaderLast(hosts: readonly Host[], leaderIdentity: string | unde
   return [...hosts.filter((host) => !isLeader(host)), ...hosts.filter(isLeader)]
 }
 
-/** The first release stands in if no host or server reports its version, as those before 0.3.0 may not. */
-export function findOldestRelease(hosts: readonly Host[], servers: readonly Server[]): string {
+export interface ReleaseRange {
+  readonly oldest: string
+  readonly newest: string
+}
+
+/** Assumes 0.1.0 if no host or server reports a version. Servers before 0.3.0 report none. */
+export function findReleaseRange(hosts: readonly Host[], servers: readonly Server[]): ReleaseRange {
   const ofHosts = hosts.flatMap(
     ({ machine, facts }) => facts?.installed?.version ?? machine?.status?.agentVersion ?? [],
   )
   const ofServers = servers.flatMap(({ version }) => version ?? [])
-  const [oldest = FIRST_RELEASE] = [...ofHosts, ...ofServers].toSorted((one, other) => (isOlder(one, other) ? -1 : 1))
-  return oldest
+  const versions = [...ofHosts, ...ofServers].toSorted((one, other) => (isOlder(one, other) ? -1 : 1))
+  return { oldest: versions[0] ?? FIRST_RELEASE, newest: versions.at(-1) ?? FIRST_RELEASE }
 }
 
 /** If an outdated server is out of reach, only a local server without an agent is upgraded. */

@@ -15,7 +15,7 @@ import type { CommandContext, Session } from '../client/session.ts'
 import { bootstrap, RECOVERY_MS, type Timing, waitForBusyHost } from './bootstrap.ts'
 import { followUpgrade, hasSamePackages, INCOMPLETE, reportResult } from './follow.ts'
 import {
-  findOldestRelease,
+  findReleaseRange,
   type Host,
   leaderLast,
   needsBootstrap,
@@ -174,7 +174,7 @@ async function check(session: UpgradeSession, hosts: readonly Host[], request: R
   if (rebuilt.length > 0 && hosts.filter(runsServer).length < servers.length)
     out.warn(`a server cannot be inspected from here, and may run another build; ${SERVER_REMEDY}`)
   const { warnOfAffectedObjects } = await import('./preflight/index.ts')
-  await warnOfAffectedObjects(session, findOldestRelease(hosts, servers), version)
+  await warnOfAffectedObjects(session, findReleaseRange(hosts, servers), version)
   if (targets.some(({ migratesStore }) => migratesStore) && !options.allowStoreMigration)
     throw new Error(STORE_MIGRATION)
   return plan

@@ -50,7 +50,7 @@ export async function requireCopies(session: Session, owner: BackupSource): Prom
 
 /**
  * Returns the owner's copies once the controller has given each a role and moved it into its namespace, which takes a
- * moment after that was recreated. At the timeout, returns them as they are.
+ * moment after the namespace is recreated. At the timeout, returns them as they are.
  */
 export async function settleCopies(session: Session, owner: BackupSource, copies: Copy[]): Promise<Copy[]> {
   const isElsewhere = ({ metadata, spec }: Copy): boolean => metadata.namespace !== spec.owner.namespace

@@ -12,7 +12,7 @@ interface Toleration {
 
 /** As in Kubernetes, an empty key or effect matches all, and the default operator Equal compares values. */
 export function tolerates({ key, operator = 'Equal', value = '', effect }: Toleration, taint: Taint): boolean {
-  if (effect !== undefined && effect !== taint.effect) return false
+  if (effect && effect !== taint.effect) return false
   if (key === undefined || key === '') return operator === 'Exists'
   return key === taint.key && (operator === 'Exists' || value === (taint.value ?? ''))
 }

@@ -159,7 +159,7 @@ export function upgradeTenantFleet(version: ReleaseVersion): void {
   step("the new command's dry run names only the affected objects", async () => {
     await hosts.on('s1', `cp ${PACKAGES}/current.deb flotilla_${packageFile.version}_amd64.deb`)
     const commands = commandsBelow('operations/upgrading.md', 'Get the command').map(({ text }) => text)
-    const output = await hosts.on('s1', `${commands.join(' && ')} --dry-run`)
+    const output = await hosts.on('s1', commands.slice(0, -1).join(' && '))
     const objects = output.split('\n').filter((line) => line.startsWith('  '))
     const expected = version === '0.4.0' ? AFFECTED_IN_0_4_0 : []
     assert.equal(

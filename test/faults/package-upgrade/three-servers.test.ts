@@ -31,7 +31,8 @@ test.after(async () => {
 
 step('the documented step provides the command, whose dry run plans the leader as the last server', async () => {
   const commands = commandsBelow('operations/upgrading.md', 'Get the command').map(({ text }) => text)
-  const script = `${commands.join(' && ').replaceAll(/flotilla_\S+\.deb/g, `${PACKAGES}/newer.deb`)} --dry-run`
+  const untilDryRun = commands.slice(0, -1).join(' && ')
+  const script = untilDryRun.replaceAll(/flotilla_\S+\.deb/g, `${PACKAGES}/newer.deb`)
   const plan = ['s2: server', 's3: server', 's1: server', 'web-1: machine'].map((host) => `${host}, 0.2.0 → 9.0.0`)
   assert.is(await hosts.on('s1', script), plan.join('\n'))
 })

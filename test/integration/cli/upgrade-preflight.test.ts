@@ -70,7 +70,9 @@ async function createObjects({ admin, kubeconfig }: Product, version: ReleaseVer
 }
 
 async function readWarnings(kubeconfig: string): Promise<string> {
-  const { stderr } = await runCommand(['upgrade', packagePath, '--dry-run'], { kubeconfig })
+  const { stdout, stderr } = await runCommand(['upgrade', packagePath, '--dry-run'], { kubeconfig })
+  // The check follows the plan, so a command that fails earlier has checked nothing.
+  assert.match(stdout + stderr, /^(?:\w+: )?m1: /m, stdout + stderr)
   return stderr
 }
 

@@ -7,10 +7,11 @@ import { nodeLabels, wellKnownLabels } from '../../../../crds/kubernetes/node-la
 import type { PodSpec } from '../../../../crds/kubernetes/pod/spec.ts'
 import { SAFE_SYSCTLS, withDots } from '../../../../crds/kubernetes/pod/sysctls.ts'
 import { STORAGE_DRIVERS } from '../../../../crds/kubernetes/pod/unsupported.ts'
+import { SERVICE_NAME_LABEL } from '../../../../crds/kubernetes/well-known-keys.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { checkSpecialAddress } from '../../../../crds/subnet/endpoint-address.ts'
 import { parentUid } from '../../../../crds/unit/unit-set.ts'
-import { tolerates } from '../../../../lib/domain/machines/tolerations.ts'
+import { type Taint, tolerates } from '../../../../lib/domain/machines/tolerations.ts'
 import { podAmounts } from '../../../../lib/domain/workloads/pod-requests.ts'
 import { isTerminal } from '../../../../lib/domain/workloads/pod-state.ts'
 import { lacksTargetPort } from '../../../../lib/domain/workloads/unit-ports.ts'
@@ -18,7 +19,6 @@ import { defineRule, type Fleet, type Rule } from './rule.ts'
 import { findWorkloads, haveSameNamespace, isOwnerless, listOwnerlessPods, WORKLOADS } from './workloads.ts'
 
 const before = '0.2.0'
-const SERVICE_NAME_LABEL = 'kubernetes.io/service-name'
 const READ_VERBS = ['get', 'list', 'watch']
 
 const DELETIONS: readonly Rule[] = [
@@ -28,13 +28,10 @@ const DELETIONS: readonly Rule[] = [
     find: ({ pods, machines }) =>
       listOwnerlessPods(pods).filter((pod) => {
         const taints = findMachine(pod, machines)?.spec?.taints ?? []
-        const { tolerations = [] } = pod.spec
-        return taints.some(
-          (taint) => taint.effect === 'NoExecute' && !tolerations.some((each) => tolerates(each, taint)),
-        )
+        return taints.some((taint) => taint.effect === 'NoExecute' && !toleratesIndefinitely(pod, taint))
       }),
     subject: 'ownerless pods on machines with a NoExecute taint',
-    advice: 'they are deleted; add a toleration before the upgrade',
+    advice: 'they are deleted; add a toleration without tolerationSeconds before the upgrade',
   }),
   defineRule({
     before,
@@ -213,6 +210,11 @@ function findSpecialAddresses(fleet: Pick<Fleet, 'services' | 'endpoints' | 'end
   })
   const services = fleet.services.filter(({ spec }) => spec.externalIPs?.some(isSpecial))
   return [...services, ...endpoints, ...slices]
+}
+
+function toleratesIndefinitely({ spec }: Readonly<Pod>, taint: Taint): boolean {
+  const matching = (spec.tolerations ?? []).filter((toleration) => tolerates(toleration, taint))
+  return matching.length > 0 && matching.every(({ tolerationSeconds }) => tolerationSeconds === undefined)
 }
 
 function isSpecial(address: string): boolean {

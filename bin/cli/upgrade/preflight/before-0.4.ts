@@ -42,7 +42,8 @@ export const RULES_BEFORE_0_4: readonly Rule[] = [
     reads: ['machines'],
     find: ({ machines }) => machines.filter((machine) => !isMachineReady(machine)),
     subject: 'machines that are not Ready',
-    advice: 'a host can now renew an expired certificate; remove the Machines of hosts that you have discarded',
+    advice:
+      'after the upgrade, their hosts can renew an expired certificate and rejoin; remove the Machines of hosts that you have discarded',
   }),
   defineRule({
     before,

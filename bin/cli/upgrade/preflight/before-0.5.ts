@@ -75,7 +75,7 @@ export const RULES_BEFORE_0_5: readonly Rule[] = [
     },
     subject: 'policies of "set isolation" that open a Compose project to its whole namespace',
     advice:
-      "they stop doing so; before the upgrade, add NetworkPolicies for pods that connect to a service from outside the service's networks",
+      "the project stops accepting connections from the rest of its namespace; before the upgrade, add NetworkPolicies for pods that connect to a service from outside the service's networks",
   }),
   defineRule({
     before,
@@ -98,7 +98,7 @@ export const RULES_BEFORE_0_5: readonly Rule[] = [
       return own.filter((role) => allows(role, 'create', 'volumetransfers') && !allows(role, 'list', 'datacopies'))
     },
     subject: 'roles for volumes that lack datacopies',
-    advice: 'commands that move or restore volumes need that resource of flotilla.dev; add it',
+    advice: 'commands that move or restore volumes need access to datacopies.flotilla.dev; add it to the role',
   }),
   defineRule({
     before,

@@ -4,6 +4,7 @@ import { listObjects } from '../../../../lib/domain/operations/client/objects.ts
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import { printable } from '../../../../lib/util/printable.ts'
 import type { Session } from '../../client/session.ts'
+import type { ReleaseRange } from '../plan.ts'
 import { RULES_BEFORE_0_2 } from './before-0.2.ts'
 import { RULES_BEFORE_0_4 } from './before-0.4.ts'
 import { RULES_BEFORE_0_5 } from './before-0.5.ts'
@@ -12,8 +13,8 @@ import { appliesTo, evaluate, type Finding, type Fleet, type Rule, SOURCES, type
 
 export const RULES: readonly Rule[] = [...RULES_BEFORE_0_2, ...INGRESS_RULES, ...RULES_BEFORE_0_4, ...RULES_BEFORE_0_5]
 
-/** `from` is the oldest release in the fleet. Rejects only if the command is interrupted. */
-export async function warnOfAffectedObjects(session: Session, from: string, to: string): Promise<void> {
+/** Rejects only if the command is interrupted. */
+export async function warnOfAffectedObjects(session: Session, from: ReleaseRange, to: string): Promise<void> {
   const rules = RULES.filter((rule) => appliesTo(rule, from, to))
   const { fleet, failures } = await readFleet(session, new Set(rules.flatMap(({ reads }) => reads)))
   const now = new Date()

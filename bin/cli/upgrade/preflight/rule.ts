@@ -3,6 +3,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import * as types from '../../../../lib/client/resources.ts'
 import { isOlder } from '../../../../lib/domain/update/release.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
+import type { ReleaseRange } from '../plan.ts'
 
 /** The lists that rules can read. A server is asked only for those of the rules that apply. */
 export const SOURCES = {
@@ -63,9 +64,10 @@ export function defineRule<S extends Source>(rule: Rule<S>): Rule {
   return rule
 }
 
-export function appliesTo({ before, since }: Rule, from: string, to: string): boolean {
-  const crossesRelease = isOlder(from, before) && !isOlder(to, before)
-  return crossesRelease && (since === undefined || !isOlder(from, since))
+/** One host that is behind can be affected, and one that is ahead shows that the fleet has the feature. */
+export function appliesTo({ before, since }: Rule, from: ReleaseRange, to: string): boolean {
+  const crossesRelease = isOlder(from.oldest, before) && !isOlder(to, before)
+  return crossesRelease && (since === undefined || !isOlder(from.newest, since))
 }
 
 /** `failures` has the reason for each list that `fleet` lacks. */

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  findOldestRelease,
+  findReleaseRange,
   type Host,
   leaderLast,
   needsBootstrap,
@@ -116,10 +116,11 @@ test('a package that suits no host is not left for the hosts that are off', () =
 
 test('the oldest release is that of any host or server that reports one', () => {
   const upgraded = server('s1', { version: '0.10.0' })
-  assert.is(findOldestRelease([upgraded, machine('m1', { version: '0.9.0' })], announced('0.10.0')), '0.9.0')
-  assert.is(findOldestRelease([upgraded], announced('0.10.0', '0.4.0', undefined)), '0.4.0')
-  assert.is(findOldestRelease([upgraded, machine('m1', { version: undefined }, '0.3.0')], []), '0.3.0')
-  assert.is(findOldestRelease([], announced(undefined)), '0.1.0')
+  assert.is(findReleaseRange([upgraded, machine('m1', { version: '0.9.0' })], announced('0.10.0')).oldest, '0.9.0')
+  assert.is(findReleaseRange([upgraded], announced('0.10.0', '0.4.0', undefined)).oldest, '0.4.0')
+  assert.is(findReleaseRange([upgraded, machine('m1', { version: undefined }, '0.3.0')], []).oldest, '0.3.0')
+  assert.is(findReleaseRange([], announced(undefined)).oldest, '0.1.0')
+  assert.equal(findReleaseRange([machine('m1')], announced('0.4.0')), { oldest: '0.2.0', newest: '0.4.0' })
 })
 
 test.run()

@@ -57,6 +57,8 @@ export const CASES: Readonly<Record<string, Lists>> = {
     pods: [
       pod('affected', 'nodeName: m1'),
       pod('tolerant', 'nodeName: m1, tolerations: [{operator: Exists}]'),
+      pod('affected-later', 'nodeName: m1, tolerations: [{operator: Exists, tolerationSeconds: 60}]'),
+      pod('any-effect', 'nodeName: m1, tolerations: [{key: db, effect: ""}]'),
       pod('owned', 'nodeName: m1', ownedBy('web')),
       pod('elsewhere', 'nodeName: m2'),
     ],

@@ -10,6 +10,8 @@ const test = suite('upgrade preflight')
 const NOW = new Date('2026-01-01T00:00:00Z')
 const NO_FAILURES = new Map()
 
+const only = (version: string) => ({ oldest: version, newest: version })
+
 /** Has only the lists that the rule declares. */
 function fleetFor({ reads }: Rule, lists: Lists): Partial<Fleet> {
   const entries = reads.map((source) => {
@@ -47,14 +49,16 @@ test('every rule has a case, and finds nothing in an empty fleet', () => {
 
 test('a rule applies only if the upgrade crosses its release, from one that has its kinds', () => {
   const rule = findRule('repositories with backups')
-  assert.is(appliesTo(rule, '0.3.0', '0.4.0'), true)
-  assert.is(appliesTo(rule, '0.3.0', '0.3.0'), false)
-  assert.is(appliesTo(rule, '0.4.0', '0.6.0'), false)
-  assert.is(appliesTo(rule, '0.2.0', '0.6.0'), false)
+  assert.is(appliesTo(rule, only('0.3.0'), '0.4.0'), true)
+  assert.is(appliesTo(rule, only('0.3.0'), '0.3.0'), false)
+  assert.is(appliesTo(rule, only('0.4.0'), '0.6.0'), false)
+  assert.is(appliesTo(rule, only('0.2.0'), '0.6.0'), false)
+  // A discarded machine's last version must not hide the rule.
+  assert.is(appliesTo(rule, { oldest: '0.2.0', newest: '0.3.0' }, '0.6.0'), true)
 })
 
 test('no rule applies to a fleet of 0.5.0', () => {
-  const applying = RULES.filter((rule) => appliesTo(rule, '0.5.0', packageFile.version))
+  const applying = RULES.filter((rule) => appliesTo(rule, only('0.5.0'), packageFile.version))
   assert.equal(applying, [])
 })
 
