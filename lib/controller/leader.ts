@@ -105,21 +105,24 @@ export function createElection(options: LeaderOptions): Election {
           // The other candidates get the first chance at the released lease.
           await sleep(clock, timing.retryEveryMs, signal)
         } else {
-          await sleepUnlessReleased({ ...options, timing, clock }, signal)
+          const hasSlept = await sleepUnlessReleased({ ...options, timing, clock }, signal)
+          if (!hasSlept) lease.restartObservation()
         }
       }
     },
   }
 }
 
-async function sleepUnlessReleased({ watch, timing, clock }: LeaseSettings, signal: AbortSignal): Promise<void> {
+/** Resolves with whether the whole pause has passed. */
+async function sleepUnlessReleased({ watch, timing, clock }: LeaseSettings, signal: AbortSignal): Promise<boolean> {
   const waiting = childController(signal)
   const unsubscribe = watch?.subscribe(() => {
     if (!watch.list()[0]?.spec?.holderIdentity) waiting.abort()
   })
-  await sleep(clock, timing.retryEveryMs, waiting.signal)
+  const hasSlept = await sleep(clock, timing.retryEveryMs, waiting.signal)
   unsubscribe?.()
   waiting.abort()
+  return hasSlept
 }
 
 interface Term {
@@ -190,6 +193,8 @@ type LeaseSettings = Pick<LeaderOptions, 'client' | 'watch' | 'name' | 'namespac
 interface LeaderLease {
   /** Reads the lease, and tries once to take it if it is free. Never rejects. */
   acquire(signal: AbortSignal): Promise<boolean>
+  /** `acquire` counts a whole pause between two calls toward the lease's expiry. Call this after a shorter one. */
+  restartObservation(): void
   /** `outdated`: the lease is still ours, at a newer version; renew again. Never rejects. */
   renew(signal: AbortSignal, timeoutMs: number): Promise<'renewed' | 'unanswered' | 'outdated' | 'taken'>
   /** Releases the lease so that the next leader need not wait for its expiry. A failure only causes that wait. */
@@ -210,6 +215,9 @@ function createLeaderLease(settings: LeaseSettings): LeaderLease {
   const state: LeaseState = { settings, held: undefined, sentAtMs: Number.NEGATIVE_INFINITY, observed: undefined }
   return {
     acquire: (signal) => acquire(state, signal),
+    restartObservation: () => {
+      state.observed = undefined
+    },
     renew: (signal, timeoutMs) => renew(state, signal, timeoutMs),
     release: () => release(state),
     renewedAtMs: () => state.sentAtMs,
