@@ -146,7 +146,9 @@ step('no primary: the members elect one when elections are resumed', async () =>
 
 step('no quorum: the fleet takes changes again when a second server runs', async () => {
   const { fleet } = incident.site
-  const change = 'kubectl label --overwrite namespace shop changed=true --request-timeout 5s'
+  // Unlike kubectl, this command tries every server, so it fails only for lack of a quorum.
+  const namespace = JSON.stringify({ apiVersion: 'v1', kind: 'Namespace', metadata: { name: 'change' } })
+  const change = `timeout 20 flotilla apply -f ${fleet.write('change.json', namespace)}`
   for (const host of ['host2', 'host3']) await fleet.on(host, 'systemctl stop flotilla-server')
   assert.is.not((await fleet.shell(change)).code, 0)
   await incident.follow('There is no quorum or no primary')
