@@ -45,6 +45,7 @@ export function createRedundancyNotice(source: NoticeSource, waitMs = WAIT_MS): 
 }
 
 function toNotices(names: readonly string[]): Notice[] {
-  const message = `the fleet cannot lose ${abbreviateList(names, 5)} without an outage: flotilla simulate failure --each`
+  const machines = `${names.length > 1 ? 'any one of ' : ''}${abbreviateList(names, 5)}`
+  const message = `the fleet cannot lose ${machines} without an outage: flotilla simulate failure --each`
   return names.slice(0, 1).map((name) => ({ object: { kind: Machine.kind, group: Machine.group, name }, message }))
 }

@@ -20,9 +20,9 @@ function createFleet(workloads: number) {
 
 test('a cached notice is reused only while the machines are the same', async () => {
   const { fleet, read } = createFleet(5_000)
-  assert.match(await read(), 'cannot lose m1, m2, m3 without')
+  assert.match(await read(), 'cannot lose any one of m1, m2, m3 without')
   fleet.simulate = async () => []
-  assert.match(await read(), 'cannot lose m1, m2, m3 without')
+  assert.match(await read(), 'cannot lose any one of m1, m2, m3 without')
   fleet.ready = ['m2', 'm3', 'm4']
   assert.is(await read(), '')
 })
