@@ -1,5 +1,5 @@
 /** The files of the usage store: a ring with one file for each hour, and the journal. Calls must not overlap. */
-import { closeSync, fstatSync, openSync, read } from 'node:fs'
+import { closeSync, fstatSync, open as openWithCallback, read } from 'node:fs'
 import { mkdir, open, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -7,6 +7,7 @@ import { syncDirectory } from '../../os/durable-file.ts'
 import { type Block, splitBlocks } from './block.ts'
 import { RETENTION_HOURS } from './points.ts'
 
+const openDescriptor = promisify(openWithCallback)
 const readInto = promisify(read)
 
 export const JOURNAL = 'journal'
@@ -30,8 +31,8 @@ export class BlockFiles {
   async read(name: string): Promise<Block[]> {
     let descriptor: number | undefined
     try {
-      // A query reads up to 169 files, and a trip through the thread pool takes longer than these calls.
-      descriptor = openSync(join(this.#directory, name), 'r')
+      descriptor = await openDescriptor(join(this.#directory, name), 'r')
+      // A query reads up to 169 files, so the calls that do not wait for the disk skip the thread pool.
       const size = Math.min(fstatSync(descriptor).size, MAX_FILE_BYTES)
       if (size > this.#buffer.length) this.#buffer = Buffer.allocUnsafeSlow(2 * size)
       const { bytesRead } = await readInto(descriptor, this.#buffer, 0, size, 0)
