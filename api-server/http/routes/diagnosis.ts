@@ -4,16 +4,23 @@ import type { FastifyInstance, FastifyRequest } from 'fastify'
 import * as z from 'zod'
 import type { Identity } from '../../../crds/access/identity.ts'
 import { Machine } from '../../../crds/index.ts'
+import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { sortByUrgency } from '../../../lib/domain/diagnosis/availability.ts'
 import {
   DIAGNOSIS_PATH,
   MAX_QUERIED_OBJECTS,
   type Notice,
   type ObjectQuery,
+  type ObjectReport,
 } from '../../../lib/domain/diagnosis/report.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
 import type { Attributes } from '../../auth/authorize.ts'
 import type { DiagnosisService, Permissions } from '../../diagnosis/diagnosis-service.ts'
+import {
+  explainServerErrors,
+  type FindFailingIngresses,
+  toServerErrorNotice,
+} from '../../diagnosis/server-error-notice.ts'
 import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
 import { decodeBody } from '../body.ts'
 import { type Access, requireUser } from '../filters/access.ts'
@@ -37,6 +44,7 @@ interface DiagnosisOptions {
   readonly access: Access
   readonly diagnosis: DiagnosisService
   readonly findNotices: () => Promise<readonly Notice[]>
+  readonly findFailingIngresses: FindFailingIngresses
 }
 
 export async function diagnosisRoutes(app: FastifyInstance, { access, ...sources }: DiagnosisOptions) {
@@ -51,7 +59,7 @@ export async function diagnosisRoutes(app: FastifyInstance, { access, ...sources
     serve: async (request, reply, permissions) => {
       const report =
         request.method === 'POST'
-          ? await sources.diagnosis.objects(permissions, await readQuery(request))
+          ? await reportObjects(sources, permissions, await readQuery(request))
           : await reportFleet(sources, permissions, request.record.query)
       sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
     },
@@ -79,9 +87,30 @@ async function reportFleet(
   if (limit !== null && !/^\d{1,9}$/.test(limit)) throw badRequest('limit must be a whole number')
   const serverVersion = permissions.canSeeServers ? packageFile.version : undefined
   const simulated = permissions.canRead(Machine) ? sources.findNotices() : []
-  const [found, notices] = await Promise.all([sources.diagnosis.fleet(permissions, query.has('unready')), simulated])
-  const report = { ...found, notices: [...notices, ...found.notices], serverVersion }
+  const [found, failing, notices] = await Promise.all([
+    sources.diagnosis.fleet(permissions, query.has('unready')),
+    sources.findFailingIngresses(permissions.canRead),
+    simulated,
+  ])
+  const report = {
+    ...found,
+    notices: [...failing.map(toServerErrorNotice), ...notices, ...found.notices],
+    serverVersion,
+  }
   return limit === null ? report : { ...report, problems: sortByUrgency(report.problems).slice(0, Number(limit)) }
+}
+
+async function reportObjects(
+  sources: Omit<DiagnosisOptions, 'access'>,
+  permissions: Permissions,
+  query: ObjectQuery,
+): Promise<ObjectReport> {
+  const explainsIngress = query.detailed && query.objects.some(({ kind }) => kind === Ingress.kind)
+  const [{ assessments }, failing] = await Promise.all([
+    sources.diagnosis.objects(permissions, query),
+    explainsIngress ? sources.findFailingIngresses(permissions.canRead) : [],
+  ])
+  return { assessments: assessments.map((assessment) => explainServerErrors(assessment, failing)) }
 }
 
 async function readQuery({ body }: FastifyRequest): Promise<ObjectQuery> {

@@ -10,6 +10,7 @@ import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import type { UpgradeBackups } from '../../backups/before-upgrade.ts'
 import type { RepositoryManager } from '../../backups/repository.ts'
 import type { DiagnosisService } from '../../diagnosis/diagnosis-service.ts'
+import { createFailingIngressFinder } from '../../diagnosis/server-error-notice.ts'
 import type { Predictor } from '../../dry-run/predictor.ts'
 import type { UserCertificates } from '../../pki/user-certificates.ts'
 import type { Registry } from '../../registry/registry.ts'
@@ -147,7 +148,8 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(controlPlaneRoutes, { controlPlane: services.controlPlane, access, log })
   const findNotices = addSimulation(app, registry, access, services.controlPlane)
   app.register(timelineRoutes, { registry, access })
-  app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access, findNotices })
+  const findFailingIngresses = createFailingIngressFinder(registry, services.usage, log)
+  app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access, findNotices, findFailingIngresses })
   app.register(logRoutes, { registry, access, proxy })
   app.register(reviewRoutes, { access })
   app.register(userContextRoutes, { registry, access })
