@@ -26,7 +26,7 @@ const QUICK_MS = 5_000
 const SECONDS_PER_DAY = 86_400
 /** In GB per day. Both figures grow with the fleet, so only the smallest has targets. */
 const GOALS: { readonly written?: Goal; readonly sent?: Goal } =
-  MACHINES === MIN_MACHINES ? { written: atMost(3), sent: atMost(0.7) } : {}
+  MACHINES === MIN_MACHINES ? { written: atMost(2), sent: atMost(0.7) } : {}
 
 interface Sample {
   readonly before: Usage
