@@ -82,11 +82,27 @@ async function openWithKubeconfig(path: string, hosts: readonly Host[], context:
     if (needsToken) await requireJoinPermissions(path, context)
     return { ca, version, flotilla }
   } catch (cause) {
-    const server = hosts.find((host) => host.hasAdminKubeconfig && isSameFleet(host.ca, ca))
-    if (server) return openThroughServer(server)
-    const next = 'List one of its servers too, or pass --kubeconfig with a new file name to create a fleet.'
+    const servers = hosts.filter((host) => host.hasAdminKubeconfig && isSameFleet(host.ca, ca))
+    const fleet = await openThroughAnyServer(servers)
+    if (fleet) return fleet
+    const next =
+      servers.length > 0
+        ? 'The listed servers cannot reach the fleet either. List one that is running too.'
+        : 'List one of its servers too, or pass --kubeconfig with a new file name to create a fleet.'
     throw new Error(`cannot add hosts to the fleet in ${path}:\n${errorMessage(cause)}\n${next}`, { cause })
   }
+}
+
+/** A listed server may be down, because adding it again is its repair. */
+async function openThroughAnyServer(servers: readonly Host[]): Promise<Fleet | undefined> {
+  for (const fleet of servers.map(openThroughServer)) {
+    const isReachable = await readNewestAgentVersion(fleet.flotilla).then(
+      () => true,
+      () => false,
+    )
+    if (isReachable) return fleet
+  }
+  return undefined
 }
 
 /** The join token is created only after the package has been installed on the hosts. */

@@ -12,6 +12,18 @@ const RESTORE = `flotilla restore ${BACKUP} --data-dir /var/lib/flotilla --store
 /** Created after the backup, so that its absence proves the restore. */
 const MARKER = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'after-the-backup' } }
 
+/** How a command asks whether a restored server, other than the one in its kubeconfig, replaces the original. */
+const ACCEPT_COPY = /kubectl config set-cluster \S+ --server [^\s"]+/
+
+async function rejoin(operator: Operator, servers: readonly string[]): Promise<CommandResult> {
+  const add = `flotilla machine add --server ${servers.join(' ')}`
+  const result = await operator.achieve(add, { asksUser: ACCEPT_COPY })
+  const [acceptCopy] = ACCEPT_COPY.exec(result.output) ?? []
+  if (acceptCopy === undefined) return result
+  await operator.achieve(acceptCopy)
+  return operator.achieve(add)
+}
+
 /** Follows "Restoring a damaged etcd" in the manual, and the notes that `restore` prints. Returns that command. */
 async function restoreControlPlane(operator: Operator): Promise<CommandResult> {
   const servers = operator.run.fleet.withRole('server')
@@ -21,7 +33,7 @@ async function restoreControlPlane(operator: Operator): Promise<CommandResult> {
   for (const host of servers) await operator.achieve(`ssh root@${host} systemctl stop flotilla-server`)
   const command = await operator.achieve(`ssh root@${first} ${RESTORE}`)
   await operator.achieve(`ssh root@${first} flotilla install server`)
-  await expectMembers(operator, await operator.achieve(`flotilla machine add --server ${others.join(' ')}`))
+  await expectMembers(operator, await rejoin(operator, others))
   await operator.achieve('flotilla backups enable')
   await operator.achieve(`flotilla ingress dns add ${SITE} --take-over`)
   return command
