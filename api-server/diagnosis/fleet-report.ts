@@ -28,7 +28,7 @@ import { checkBackups } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
 import { withDataProblems } from './health/data.ts'
 import { awaitsNamespaceDeletion, findTerminating } from './health/deletion.ts'
-import { findSilentMachines } from './health/heartbeats.ts'
+import { findSilentMachines, findUnconfirmedMachines } from './health/heartbeats.ts'
 import { findCertificateNotices } from './health/ingress.ts'
 import { findFailingWorkloads } from './health/repeated-failures.ts'
 import { findReservedPortNotices } from './health/reserved-ports.ts'
@@ -77,6 +77,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
       ...(await findReservedPortNotices(view)),
       ...findManualReboots(view),
       ...backups.notices,
+      ...(viewer.storeOutage ? [] : findUnconfirmedMachines(view)),
     ],
     notChecked: [
       ...(viewer.controlPlane ? [] : [CONTROL_PLANE]),

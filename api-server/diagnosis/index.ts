@@ -10,6 +10,7 @@ import { explainAdvanceWarnings } from './health/advance-warnings.ts'
 import { explainBackups, listBackupAges } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
 import { explainData } from './health/data.ts'
+import { explainHeartbeats } from './health/heartbeats.ts'
 import { explainRestoreTests } from './health/restore-test.ts'
 import { withStartup } from './health/startup.ts'
 import { forEachYielding, Indexes } from './object-index.ts'
@@ -47,7 +48,9 @@ async function assessRef(ref: ObjectRef, view: View, viewer: Viewer): Promise<As
   const object = view.get(kind, namespace, ref.name)
   if (object === undefined) return unavailable(ref, 'NotFound', 'does not exist')
   const judged = await withStartup(object, await assess(object, view), view)
-  const withBackups = await explainBackups(object, judged, view)
+  // Without the store, the heartbeats of healthy machines do not arrive either.
+  const observed = viewer.storeOutage ? judged : explainHeartbeats(object, judged, view)
+  const withBackups = await explainBackups(object, observed, view)
   const assessment = await explainData(object, withBackups, view)
   return explainRestoreTests(object, explainAdvanceWarnings(object, assessment, view), view)
 }

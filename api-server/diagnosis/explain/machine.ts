@@ -120,13 +120,14 @@ function describeLastFailure({ status }: Readonly<Machine>): string[] {
   return isOutOfService(isolation) ? [`taken out of service: ${isolation.message}`] : []
 }
 
+export function suggestAgentCheck(name: string): string {
+  return `check that ${name} is up and that its agent is running and can reach this server`
+}
+
 function nextFor(name: string, { status, reason }: Condition): string[] {
   if (reason === CERTIFICATE_EXPIRED) return [`on ${name}, ${REJOIN_HINT}`]
   if (status === 'Unknown')
-    return [
-      `check that ${name} is up and that its agent is running and can reach this server`,
-      `if ${name} is permanently down: flotilla machine remove ${name} --force`,
-    ]
+    return [suggestAgentCheck(name), `if ${name} is permanently down: flotilla machine remove ${name} --force`]
   return [`flotilla exec ${name} -- systemctl --failed`, `flotilla get machine ${name} -o yaml`]
 }
 
