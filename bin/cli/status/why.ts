@@ -4,6 +4,7 @@ import { EVENT_NAMESPACE, USER_ACTION_SOURCE } from '../../../crds/group.ts'
 import { age } from '../../../crds/kind/age.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Event } from '../../../crds/kubernetes/index.ts'
+import { ApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { EVENTS, PODS, SERVICES } from '../../../lib/client/resources.ts'
 import { formatUndoCommand } from '../../../lib/domain/diagnosis/evidence.ts'
 import type { Assessment, ObjectRef } from '../../../lib/domain/diagnosis/report.ts'
@@ -13,6 +14,7 @@ import { listObjects, readObject } from '../../../lib/domain/operations/client/o
 import type { Reference } from '../../../lib/domain/operations/client/reference.ts'
 import { probeEndpoints } from '../../../lib/domain/operations/workloads/probe-endpoints.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
+import { abbreviateList } from '../../../lib/util/text.ts'
 import type { Session } from '../client/session.ts'
 import { checkFormat, formatAssessment, formatSection, resolveTarget } from './assessment-text.ts'
 
@@ -20,19 +22,20 @@ const SHOWN_EVENTS = 8
 /** User actions have their own quota, or newer Events would always displace them. */
 const SHOWN_USER_EVENTS = 4
 const SHOWN_LOG_LINES = 10
+const SHOWN_NAMESPACES = 5
 
 export async function why(
   session: Session,
   word: string,
   options: { readonly output?: string; readonly namespace?: string } = {},
 ): Promise<void> {
-  const { api, out, signal } = session
+  const { out } = session
   const { output } = options
   checkFormat(output)
   const named = await resolveTarget(session, word)
-  const target = options.namespace ? named : await withDefaultFallback(session, word, named)
-  const { namespace, name } = target
-  const object = 'type' in target ? await readObject(api, target.type, name, { namespace, signal }) : undefined
+  const hasNamespace = Boolean(options.namespace) || word.split('/').length > 2
+  const target = hasNamespace ? named : await withDefaultFallback(session, named)
+  const object = 'type' in target ? await readTarget(session, target, hasNamespace) : undefined
   const { probes: _, ...assessment } = await assessWithProbes(session, target)
   const cause = assessment.cause ?? assessment.waitingFor
   if (object === undefined && cause?.reason === 'NotFound') throw new Error(`${word} ${assessment.verdict}`)
@@ -63,11 +66,10 @@ export async function why(
 /** `pod/NAME` and `service/NAME` also find an object in `default` if the kubeconfig's namespace has none. */
 async function withDefaultFallback(
   { api, signal }: Session,
-  word: string,
   target: Reference | ObjectRef,
 ): Promise<Reference | ObjectRef> {
   if (!('type' in target) || (target.type !== PODS && target.type !== SERVICES)) return target
-  if (target.namespace === 'default' || word.split('/').length > 2) return target
+  if (target.namespace === 'default') return target
   const isReadableIn = (namespace: string | undefined) =>
     readObject(api, target.type, target.name, { namespace, signal }).then(
       () => true,
@@ -75,6 +77,30 @@ async function withDefaultFallback(
     )
   const isOnlyInDefault = !(await isReadableIn(target.namespace)) && (await isReadableIn('default'))
   return isOnlyInDefault ? { ...target, namespace: 'default' } : target
+}
+
+/** If the object is missing and the user has chosen no namespace, the error says where else to look. */
+async function readTarget(session: Session, target: Reference, hasNamespace: boolean): Promise<ApiObject> {
+  const { api, signal } = session
+  const { type, namespace, name } = target
+  try {
+    return await readObject(api, type, name, { namespace, signal })
+  } catch (error) {
+    if (hasNamespace || !type.namespaced || !isApiError(error, 404)) throw error
+    const message = `${error.message} in the namespace ${namespace}${await suggestNamespace(session, target)}`
+    throw new ApiError(error.code, { reason: error.reason, message })
+  }
+}
+
+/** Empty if no namespace has such an object. The search is optional, so its failure is not reported. */
+async function suggestNamespace({ api, signal }: Session, { type, name }: Reference): Promise<string> {
+  const fieldSelector = fieldEquals('metadata.name', name)
+  const list = await listObjects(api, type, { fieldSelector, signal }).catch(() => undefined)
+  if (list === undefined) return '; if it is in another one, add -n NAMESPACE'
+  const namespaces = list.items.flatMap(({ metadata }) => metadata.namespace ?? [])
+  if (namespaces.length === 0) return ''
+  const choice = namespaces.length === 1 ? namespaces[0] : 'NAMESPACE'
+  return `; it exists in ${abbreviateList(namespaces, SHOWN_NAMESPACES)}: add -n ${choice}`
 }
 
 /** Connections are tested with the user's permission to exec, so the client does it and asks again with the results. */

@@ -129,6 +129,39 @@ test('a user sees only what they may read', async () => {
   )
 })
 
+test('why names the namespaces that have a missing object, to users who may list them', async () => {
+  const settings = (name: string) => manifest('v1', 'ConfigMap', name, {})
+  const objects = [
+    inNamespace('team', settings('once')),
+    ...['team', 'kube-public'].map((namespace) => inNamespace(namespace, settings('twice'))),
+    inNamespace('kube-public', settings('hidden')),
+  ]
+  assert.is((await flotilla('apply -f -', fleet.kubeconfig, listOf(objects))).code, 0)
+  const errorOf = async (args: string, kubeconfig?: string) => {
+    const { code, stdout, stderr } = await flotilla(`why ${args}`, kubeconfig)
+    assert.equal([code, stdout], [1, ''])
+    return stderr
+  }
+  assert.match(await errorOf('cm/once'), '"once" not found in the namespace default; it exists in team: add -n team\n')
+  assert.match(await errorOf('cm/twice'), 'it exists in kube-public, team: add -n NAMESPACE\n')
+  assert.match(await errorOf('cm/none'), /"none" not found in the namespace default\n$/)
+  for (const args of ['cm/once -n default', 'cm/default/once', 'machine/once'])
+    assert.match(await errorOf(args), /"once" not found\n$/)
+
+  const { url: server, pki } = fleet
+  const tenant = join(tempDir(), 'kubeconfig')
+  const credentials = {
+    user: 'ann',
+    caCertificate: pki.caCertificate,
+    ...(await pki.issueClient({ commonName: 'ann' })),
+  }
+  writeFileSync(tenant, renderKubeconfig({ server, namespace: 'team', ...credentials }))
+  assert.is(
+    await errorOf('cm/hidden', tenant),
+    'Error from server (NotFound): configmaps "hidden" not found in the namespace team; if it is in another one, add -n NAMESPACE\n',
+  )
+})
+
 test('a user who may read nothing gets an error instead of a healthy report', async () => {
   const { url: server, pki } = fleet
   const [kubeconfig, pair] = [join(tempDir(), 'kubeconfig'), await pki.issueClient({ commonName: 'nobody' })]
