@@ -5,13 +5,13 @@ import { plan as planUnits } from '../../controllers/machine-lifecycle/plan.ts'
 import { planPods, UNREACHABLE } from '../../controllers/machine-lifecycle/pods.ts'
 import { type Action, planRound } from '../../controllers/scheduler/plan.ts'
 import { planPreemption, preemptionPriority } from '../../controllers/scheduler/preemption/victims.ts'
-import { type Tolerations, toleratedSeconds } from '../../controllers/scheduler/rules/taints.ts'
 import { fitsElsewhere } from '../../controllers/scheduler/simulate.ts'
 import type { SimulatedFleet, Workload } from '../../controllers/simulated-fleet.ts'
 import { plan as planJob } from '../../controllers/workloads/job/plan.ts'
 import { type Job, Machine, type Pod } from '../../crds/index.ts'
 import { DRAIN_TAINT } from '../../crds/keys/machines.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
+import { toleratedSeconds } from '../../lib/domain/machines/tolerations.ts'
 import { classifyPods, podName } from '../../lib/domain/workloads/draining-pods.ts'
 import { controllerKind } from '../../lib/domain/workloads/owner-references.ts'
 
@@ -27,7 +27,7 @@ const TERMINATED = { phase: 'Failed', ...ABANDONED }
 const DRAINING = { unschedulable: true, taints: [{ key: DRAIN_TAINT, effect: 'NoSchedule' }] }
 const NO_CONTROLLER = 'no controller would recreate it'
 
-const toleratedFor = ({ pod }: Workload) => toleratedSeconds(pod?.spec.tolerations as Tolerations, UNREACHABLE)
+const toleratedFor = ({ pod }: Workload) => toleratedSeconds(pod?.spec.tolerations, UNREACHABLE)
 const isBare = ({ pod }: Workload) => pod !== undefined && controllerKind(pod) === undefined
 const isStateful = ({ unit }: Workload) => controllerKind(unit) === 'StatefulSet'
 export const isPerMachine = ({ unit }: Workload) => isBoundByOwner(unit) || controllerKind(unit) === 'DaemonSet'

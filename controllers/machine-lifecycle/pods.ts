@@ -12,6 +12,7 @@ import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
+import { toleratedSeconds } from '../../lib/domain/machines/tolerations.ts'
 import { mayFailOver } from '../../lib/domain/workloads/compose-failover.ts'
 import { withDisruptionTarget } from '../../lib/domain/workloads/disruption-target.ts'
 import { controllerKind } from '../../lib/domain/workloads/owner-references.ts'
@@ -19,7 +20,6 @@ import { isActive, isOnLostMachine, isReady, isTerminal } from '../../lib/domain
 import { isAbandoned, isEvictionPending } from '../../lib/domain/workloads/replacement.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
-import { type Tolerations, toleratedSeconds } from '../scheduler/rules/taints.ts'
 import { isMarkedUnknown, type LeaseVerdict, READY } from './plan.ts'
 
 export interface ObservedPods {
@@ -81,7 +81,7 @@ function lose(pod: Readonly<Pod>, machine: Readonly<Machine>, observed: Observed
   if (pod.metadata.deletionTimestamp) return loseTerminating(pod, reason)
   if (!isActive(pod)) return []
   const lostAtMs = Date.parse(findCondition(machine.status?.conditions, READY)?.lastTransitionTime ?? '')
-  const staysMs = toleratedSeconds(pod.spec.tolerations as Tolerations, UNREACHABLE) * 1_000
+  const staysMs = toleratedSeconds(pod.spec.tolerations, UNREACHABLE) * 1_000
   const isReplaceable = ![undefined, 'StatefulSet'].includes(controllerKind(pod)) && !isMirror(pod)
   const overdueMs = nowMs - lostAtMs - staysMs
   if (isReplaceable && overdueMs >= 0 && !throttled?.has(machine.metadata.name)) {

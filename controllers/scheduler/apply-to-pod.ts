@@ -7,12 +7,13 @@ import { SCHEDULED } from '../../crds/unit/unit-conditions.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
+import { toleratedSeconds } from '../../lib/domain/machines/tolerations.ts'
 import { controllerUid } from '../../lib/domain/workloads/owner-references.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import type { Action } from './plan.ts'
 import { DEFAULT_SCHEDULER, podOf } from './pods.ts'
-import { noExecute, type Tolerations, toleratedSeconds } from './rules/taints.ts'
+import { noExecute } from './rules/taints.ts'
 
 interface Deps {
   readonly client: Pick<ApiWriter, 'post' | 'patch' | 'delete'>
@@ -97,7 +98,7 @@ export function toleratedForMs(
   const pod = podOf(action.unit)
   if (!pod?.spec.nodeName || !isTaintEviction(action)) return 0
   const taints = machineNamed(pod.spec.nodeName)?.spec?.taints?.filter(({ effect }) => effect === 'NoExecute') ?? []
-  const seconds = Math.min(...taints.map((taint) => toleratedSeconds(pod.spec.tolerations as Tolerations, taint)))
+  const seconds = Math.min(...taints.map((taint) => toleratedSeconds(pod.spec.tolerations, taint)))
   if (seconds <= 0) return 0
   const leftMs = Date.parse(pod.metadata.creationTimestamp ?? '') + seconds * 1_000 - now.getTime()
   return leftMs > 0 ? leftMs : 0

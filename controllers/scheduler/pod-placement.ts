@@ -7,6 +7,7 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import { MACHINE_SPREAD } from '../../crds/kubernetes/node-labels.ts'
 import { unmergedRequirements } from '../../crds/kubernetes/pod/label-keys.ts'
 import { PRESSURES, toleratesPressure } from '../../lib/domain/machines/pressure.ts'
+import { toleratedSeconds } from '../../lib/domain/machines/tolerations.ts'
 import { replicaKey, successionKey } from '../../lib/domain/workloads/container-files.ts'
 import { POD_TEMPLATE_HASH } from '../workloads/shared/template-hash.ts'
 import { matchesPodSelector } from './rules/placed-pods.ts'
@@ -20,7 +21,6 @@ import type {
   PodSelector,
   SpreadTerm,
 } from './rules/pod-constraints.ts'
-import { type Tolerations, toleratedSeconds } from './rules/taints.ts'
 
 type Spec = Pod['spec']
 type Affinity = NonNullable<Spec['affinity']>
@@ -61,7 +61,7 @@ export function buildPodConstraints(pod: Readonly<Pod>, name: string): PodConstr
     ...(ports.length > 0 && { ports }),
     ...(interPod && { interPod }),
     ...(spread.length > 0 && { spread }),
-    ...(toleratedSeconds(spec.tolerations as Tolerations, CORDON) > 0 && { ignoresCordon: true }),
+    ...(toleratedSeconds(spec.tolerations, CORDON) > 0 && { ignoresCordon: true }),
     ...(spec.resourceClaims?.length && { hasResourceClaims: true }),
     ...(spec.priority && { priority: spec.priority }),
   }

@@ -12,11 +12,12 @@ import {
   NETWORK_UNAVAILABLE_TAINT,
 } from '../../../lib/domain/machines/network-isolation.ts'
 import { isMachineReady } from '../../../lib/domain/machines/state.ts'
+import { toleratedSeconds } from '../../../lib/domain/machines/tolerations.ts'
 import { isActive } from '../../../lib/domain/workloads/pod-state.ts'
 import { isDisplaced, isReplica } from '../../../lib/domain/workloads/replacement.ts'
 import { canPlaceReplacement, isPinned } from '../../drain/start-first.ts'
 import { type Group, simulateMove } from '../../rebalance/move.ts'
-import { type Tolerations, toleratedSeconds } from '../../scheduler/rules/taints.ts'
+import type { Tolerations } from '../../scheduler/rules/taints.ts'
 import type { SimulatedFleet } from '../../simulated-fleet.ts'
 import type { PodSet } from '../../workloads/replica-set/plan.ts'
 import type { LifecycleActions } from '../faults/index.ts'

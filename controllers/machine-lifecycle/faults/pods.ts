@@ -1,10 +1,10 @@
 /** Decides which pods leave a machine that is Ready, but cannot write to its disk or manage containers. Pure. */
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
+import { toleratedSeconds } from '../../../lib/domain/machines/tolerations.ts'
 import { controllerKind } from '../../../lib/domain/workloads/owner-references.ts'
 import { hasLostContainers, isReady, isTerminal } from '../../../lib/domain/workloads/pod-state.ts'
 import { isReplica } from '../../../lib/domain/workloads/replacement.ts'
-import { type Tolerations, toleratedSeconds } from '../../scheduler/rules/taints.ts'
 import { UNREACHABLE } from '../pods.ts'
 
 export interface PodContext {
@@ -51,7 +51,7 @@ export function planPod(pod: Readonly<Pod>, context: PodContext): PodRemedy | un
   if (isPinned || isTerminal(pod) || isReady(pod)) return undefined
   const isDown = hasLostContainers(pod) || !hasRunningContainer(pod)
   if (!isDown && !mayOverlap) return undefined
-  const toleratedMs = toleratedSeconds(pod.spec.tolerations as Tolerations, UNREACHABLE) * 1_000
+  const toleratedMs = toleratedSeconds(pod.spec.tolerations, UNREACHABLE) * 1_000
   const downGraceMs = mayHaveSucceeded(pod) ? EXIT_CODE_WAIT_MS : FAULT_GRACE_MS
   return { do: 'replace', afterMs: Math.max(toleratedMs, isDown ? downGraceMs : UNREADY_GRACE_MS) }
 }

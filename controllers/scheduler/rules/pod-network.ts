@@ -5,8 +5,8 @@ import {
   isOutsidePodNetwork,
   NETWORK_UNAVAILABLE_TAINT,
 } from '../../../lib/domain/machines/network-isolation.ts'
+import { toleratedSeconds } from '../../../lib/domain/machines/tolerations.ts'
 import { createRule, type RuleInput } from './rule.ts'
-import { toleratedSeconds } from './taints.ts'
 
 type Need = 'required' | 'preferred'
 

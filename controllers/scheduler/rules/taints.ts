@@ -1,6 +1,6 @@
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isGlobal } from '../../../crds/unit/unit-set.ts'
-import { type Taint, tolerates } from '../../../lib/domain/machines/tolerations.ts'
+import { isTolerated, type Taint, toleratedSeconds } from '../../../lib/domain/machines/tolerations.ts'
 import {
   type Cluster,
   createRule,
@@ -81,10 +81,6 @@ function taintsOf({ machine }: Host, effect: Taint['effect']): readonly Taint[] 
   return machine.spec?.taints?.filter((taint) => taint.effect === effect) ?? UNTAINTED
 }
 
-function isTolerated(taint: Taint, tolerations: Tolerations): boolean {
-  return tolerations.some((each) => tolerates(each, taint))
-}
-
 type IsOver = (host: Host, taint: Taint) => boolean
 
 /** `isOver` reports whether `tolerationSeconds` have elapsed. */
@@ -108,7 +104,7 @@ function filterOf(
           reason: `tainted ${text}`,
           fix: `tolerate ${text} in ${isPod(request) ? 'spec' : 'spec.placement'}.tolerations`,
         }
-      const reason = `tainted ${text} for longer than the ${limitOf(tolerations, taint)} s that it tolerates`
+      const reason = `tainted ${text} for longer than the ${toleratedSeconds(tolerations, taint)} s that it tolerates`
       return { reason, fix: `raise tolerationSeconds, or remove ${text} from ${host.name}` }
     },
   }
@@ -121,17 +117,7 @@ function textOf({ key, value, effect }: Taint): string {
 function elapsed(tolerations: Tolerations, cluster: Cluster): IsOver | undefined {
   if (limitsOf(tolerations).length === 0) return undefined
   const times = cluster.index(createTaintTimes)
-  return (host, taint) => times.forMs(host, taint) >= limitOf(tolerations, taint) * 1000
-}
-
-/** As in Kubernetes, the shortest `tolerationSeconds` applies. Without any, the taint is tolerated indefinitely. */
-function limitOf(tolerations: Tolerations, taint: Taint): number {
-  return Math.min(...limitsOf(tolerations.filter((each) => tolerates(each, taint))))
-}
-
-/** Returns 0 if the taint is not tolerated, and Infinity if it is tolerated indefinitely. */
-export function toleratedSeconds(tolerations: Tolerations = NONE, taint: Taint): number {
-  return isTolerated(taint, tolerations) ? limitOf(tolerations, taint) : 0
+  return (host, taint) => times.forMs(host, taint) >= toleratedSeconds(tolerations, taint) * 1000
 }
 
 function limitsOf(tolerations: Tolerations = NONE): number[] {

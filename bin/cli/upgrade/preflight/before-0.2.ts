@@ -11,7 +11,7 @@ import { SERVICE_NAME_LABEL } from '../../../../crds/kubernetes/well-known-keys.
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { checkSpecialAddress } from '../../../../crds/subnet/endpoint-address.ts'
 import { parentUid } from '../../../../crds/unit/unit-set.ts'
-import { type Taint, tolerates } from '../../../../lib/domain/machines/tolerations.ts'
+import { toleratedSeconds } from '../../../../lib/domain/machines/tolerations.ts'
 import { podAmounts } from '../../../../lib/domain/workloads/pod-requests.ts'
 import { isTerminal } from '../../../../lib/domain/workloads/pod-state.ts'
 import { lacksTargetPort } from '../../../../lib/domain/workloads/unit-ports.ts'
@@ -28,7 +28,8 @@ const DELETIONS: readonly Rule[] = [
     find: ({ pods, machines }) =>
       listOwnerlessPods(pods).filter((pod) => {
         const taints = findMachine(pod, machines)?.spec?.taints ?? []
-        return taints.some((taint) => taint.effect === 'NoExecute' && !toleratesIndefinitely(pod, taint))
+        const evicting = taints.filter(({ effect }) => effect === 'NoExecute')
+        return evicting.some((taint) => Number.isFinite(toleratedSeconds(pod.spec.tolerations, taint)))
       }),
     subject: 'ownerless pods on machines with a NoExecute taint',
     advice: 'they are deleted; add a toleration without tolerationSeconds before the upgrade',
@@ -210,11 +211,6 @@ function findSpecialAddresses(fleet: Pick<Fleet, 'services' | 'endpoints' | 'end
   })
   const services = fleet.services.filter(({ spec }) => spec.externalIPs?.some(isSpecial))
   return [...services, ...endpoints, ...slices]
-}
-
-function toleratesIndefinitely({ spec }: Readonly<Pod>, taint: Taint): boolean {
-  const matching = (spec.tolerations ?? []).filter((toleration) => tolerates(toleration, taint))
-  return matching.length > 0 && matching.every(({ tolerationSeconds }) => tolerationSeconds === undefined)
 }
 
 function isSpecial(address: string): boolean {
