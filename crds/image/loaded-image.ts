@@ -77,6 +77,9 @@ export function currentImageStatus({ metadata, status }: Readonly<LoadedImage>):
   return status?.observedGeneration === metadata.generation ? status : undefined
 }
 
+/** The usages of the images that are backed up and restored, most urgent first. */
+export const NEEDED_USAGES: readonly LoadedImageStatus['usage'][] = ['InUse', 'Rollback']
+
 export function isObsolete(image: Readonly<LoadedImage>): boolean {
   return currentImageStatus(image)?.usage === 'Obsolete'
 }

@@ -1,5 +1,5 @@
 /** Decides which loaded images to upload to the repository, and which to restore from it. Pure. */
-import { currentImageStatus, type LoadedImage } from '../../../crds/image/loaded-image.ts'
+import { currentImageStatus, type LoadedImage, NEEDED_USAGES } from '../../../crds/image/loaded-image.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { canReceiveCopy, canSendImage, selectBuild } from '../../../lib/domain/images/holders.ts'
 import { findImageSnapshot } from '../../../lib/domain/restic/images.ts'
@@ -44,7 +44,7 @@ export function readSnapshotID(image: Image): string | undefined {
 
 /** Most urgent first. */
 function selectNeeded(images: readonly Image[]): Image[] {
-  return ['InUse', 'Rollback'].flatMap((usage) => images.filter((image) => currentImageStatus(image)?.usage === usage))
+  return NEEDED_USAGES.flatMap((usage) => images.filter((image) => currentImageStatus(image)?.usage === usage))
 }
 
 /** An image with several names gets one job. */

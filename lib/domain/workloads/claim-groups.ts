@@ -94,7 +94,7 @@ function usedClaims({ spec }: ClaimUser): readonly string[] {
  * Whether future pods come from this workload's template. A finished Job creates no pods, and the template of a
  * Deployment or CronJob supersedes those of its ReplicaSets or Jobs.
  */
-function createsPods({ metadata, status }: Workload): boolean {
+export function createsPods({ metadata, status }: Workload): boolean {
   const ownerKind = controllerOf(metadata)?.kind
   const hasFinished = recordsAt(status, 'conditions').some(
     (condition) => (condition.type === 'Complete' || condition.type === 'Failed') && condition.status === 'True',

@@ -14,8 +14,11 @@ export const RULES_BEFORE_0_4: readonly Rule[] = [
   defineRule({
     before,
     since: '0.3.0',
-    reads: ['backupRepositories'],
-    find: ({ backupRepositories }) => backupRepositories,
+    reads: ['backupRepositories', 'volumeBackups'],
+    find: ({ backupRepositories, volumeBackups }) => {
+      const hasVolumeBackup = volumeBackups.some(({ status }) => status?.phase === 'Completed')
+      return backupRepositories.filter(({ status }) => hasVolumeBackup || status?.serverBackup?.lastSuccessTime)
+    },
     subject: 'repositories with backups of 0.3.0',
     advice:
       'those may be empty or inconsistent; after the upgrade, follow "Moves and backups of 0.3.0" in docs/operations/upgrading.md',

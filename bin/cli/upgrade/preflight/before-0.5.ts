@@ -1,4 +1,5 @@
 /** The rules for a fleet of 0.4.0 or older. Pure. */
+import { NEEDED_USAGES } from '../../../../crds/image/loaded-image.ts'
 import { ISOLATION_LABEL } from '../../../../crds/keys/network.ts'
 import { SHARED_PATH } from '../../../../crds/keys/volumes.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
@@ -112,7 +113,11 @@ export const RULES_BEFORE_0_5: readonly Rule[] = [
     before,
     since: '0.4.0',
     reads: ['loadedImages', 'backupRepositories'],
-    find: ({ loadedImages, backupRepositories }) => (backupRepositories.length > 0 ? loadedImages : []),
+    find: ({ loadedImages, backupRepositories }) => {
+      const acceptsUploads = backupRepositories.some(({ spec }) => !spec.suspend && !spec.readOnly)
+      const needed = loadedImages.filter(({ status }) => status && NEEDED_USAGES.includes(status.usage))
+      return acceptsUploads ? needed.filter(({ status }) => status?.backup === undefined) : []
+    },
     subject: 'loaded images without a backup',
     advice: 'they begin to be backed up; leave room for them in the repository',
   }),

@@ -1,6 +1,7 @@
 /** The form of the rules that find the objects whose behavior an upgrade changes, and their evaluation. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import * as types from '../../../../lib/client/resources.ts'
+import { formatRef } from '../../../../lib/domain/diagnosis/report.ts'
 import { isOlder } from '../../../../lib/domain/update/release.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import type { ReleaseRange } from '../plan.ts'
@@ -11,6 +12,7 @@ export const SOURCES = {
   units: { type: types.UNITS },
   updatePolicies: { type: types.UPDATE_POLICIES },
   backupRepositories: { type: types.BACKUP_REPOSITORIES },
+  volumeBackups: { type: types.VOLUME_BACKUPS },
   loadedImages: { type: types.LOADED_IMAGES },
   receivers: { type: types.RECEIVERS },
   namespaces: { type: types.NAMESPACES },
@@ -81,14 +83,12 @@ export function evaluate(
   if (unread !== undefined)
     return { is: 'unchecked', rule, cause: `cannot list ${SOURCES[unread].type.plural}: ${failures.get(unread)}` }
   try {
-    const objects = [...new Set(rule.find(fleet as Fleet, now).map(formatObject))].toSorted()
+    const affected = rule.find(fleet as Fleet, now)
+    const refs = affected.map(({ kind, metadata: { namespace, name } }) => formatRef({ kind, namespace, name }))
+    const objects = [...new Set(refs)].toSorted()
     return objects.length > 0 ? { is: 'affected', rule, objects } : undefined
   } catch (error) {
     // An old release may have stored what today's schemas reject, which must not prevent the upgrade.
     return { is: 'unchecked', rule, cause: errorMessage(error) }
   }
-}
-
-function formatObject({ kind, metadata }: ApiObject): string {
-  return [kind.toLowerCase(), metadata.namespace ?? [], metadata.name].flat().join('/')
 }

@@ -5,6 +5,7 @@ import { recordAt } from '../../../../crds/kind/record.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { PodSpec } from '../../../../crds/kubernetes/pod/spec.ts'
 import { templateOf } from '../../../../crds/kubernetes/pod/template.ts'
+import { createsPods } from '../../../../lib/domain/workloads/claim-groups.ts'
 import { isTerminal } from '../../../../lib/domain/workloads/pod-state.ts'
 import type { Fleet } from './rule.ts'
 
@@ -32,8 +33,10 @@ export function listWorkloads(fleet: Workloads): ApiObject[] {
   })
 }
 
+/** Leaves out finished Jobs, which have no next pod. */
 export function findWorkloads(fleet: Workloads, isAffected: (spec: PodSpec) => boolean): ApiObject[] {
-  return listWorkloads(fleet).filter((workload) => {
+  const active = listWorkloads(fleet).filter(createsPods)
+  return active.filter((workload) => {
     const spec = recordAt(workload.kind === 'Pod' ? workload : templateOf(workload), 'spec')
     return spec !== undefined && isAffected(spec as PodSpec)
   })

@@ -19,10 +19,14 @@ const conditions = (...list: string[]): string => `status: {conditions: [${list.
 const role = (name: string, resources: string, metadata?: string): object =>
   object(name, `rules: [{apiGroups: [flotilla.dev], resources: [${resources}], verbs: [create, list]}]`, metadata)
 
-/** A Deployment with the first pod spec, its own pod, and a Deployment with the second. */
+/** A Deployment with the first pod spec, its own pod, a running and a finished Job, and a Deployment with the second. */
 function workloads(affected: string, unaffected: string): Lists {
   return {
     deployments: [workload('affected', affected), workload('other', unaffected)],
+    jobs: [
+      workload('affected', affected),
+      object('finished', `spec: {${template(affected)}}, ${conditions(ready('Complete', 'True'))}`),
+    ],
     pods: [pod('owned', affected, ownedBy('affected'))],
   }
 }
@@ -157,7 +161,13 @@ export const CASES: Readonly<Record<string, Lists>> = {
     ingress('owner', '', "namespace: shop, creationTimestamp: '2025-01-01T00:00:00Z'", 'www'),
     ingress('affected', '', "namespace: blog, creationTimestamp: '2025-02-01T00:00:00Z'", 'www'),
   ),
-  'repositories with backups': { backupRepositories: [object('affected')] },
+  'repositories with backups': {
+    backupRepositories: [
+      object('affected', "status: {serverBackup: {lastSuccessTime: '2025-01-01T00:00:00Z'}}"),
+      object('empty', 'status: {serverBackup: {error: timeout}}'),
+    ],
+    volumeBackups: [object('failed', 'status: {phase: Failed}')],
+  },
   'repositories whose retention': {
     backupRepositories: [
       object('affected', 'status: {retention: {error: spawn setpriv ENOENT}}'),
@@ -247,5 +257,13 @@ export const CASES: Readonly<Record<string, Lists>> = {
   'receivers for Alertmanager': {
     receivers: [object('affected', 'spec: {format: alertmanager}'), object('other', 'spec: {format: ntfy}')],
   },
-  'loaded images': { loadedImages: [object('affected')], backupRepositories: [object('default')] },
+  'loaded images': {
+    loadedImages: [
+      object('affected', 'status: {usage: InUse}'),
+      object('affected-previous', 'status: {usage: Rollback}'),
+      object('saved', 'status: {usage: InUse, backup: {snapshotID: abcdef12}}'),
+      ...['New', 'Unused', 'Obsolete'].map((usage) => object(usage, `status: {usage: ${usage}}`)),
+    ],
+    backupRepositories: [object('default', 'spec: {}')],
+  },
 }

@@ -47,6 +47,21 @@ test('every rule has a case, and finds nothing in an empty fleet', () => {
   for (const rule of RULES) assert.is(evaluate(rule, fleetFor(rule, {}), NO_FAILURES, NOW), undefined, rule.subject)
 })
 
+test('no loaded image is named if the repository accepts no uploads', () => {
+  const rule = findRule('loaded images')
+  for (const spec of [{ suspend: true }, { readOnly: true }]) {
+    const fleet = fleetFor(rule, { ...CASES['loaded images'], backupRepositories: [{ spec }] })
+    assert.is(evaluate(rule, fleet, NO_FAILURES, NOW), undefined)
+  }
+})
+
+test('a repository that has only backups of volumes is named', () => {
+  const rule = findRule('repositories with backups')
+  const backupRepositories = [{ metadata: { name: 'default' } }]
+  const fleet = fleetFor(rule, { backupRepositories, volumeBackups: [{ status: { phase: 'Completed' } }] })
+  assert.equal(evaluate(rule, fleet, NO_FAILURES, NOW), { is: 'affected', rule, objects: ['backuprepository/default'] })
+})
+
 test('a rule applies only if the upgrade crosses its release, from one that has its kinds', () => {
   const rule = findRule('repositories with backups')
   assert.is(appliesTo(rule, only('0.3.0'), '0.4.0'), true)
