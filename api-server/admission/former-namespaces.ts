@@ -59,9 +59,18 @@ function findFormerCopy({ metadata, spec }: VolumeTransfer, registry: Registry):
   const record =
     find(registry, DataCopy, metadata.namespace, spec.copyName) ??
     find(registry, DataCopy, UNIT_BACKUP_NAMESPACE, spec.copyName)
-  const copy = record as Copy | undefined
+  const copy = (record as Copy | undefined) ?? draftRecord(spec.copyName, registry)
   if (copy === undefined || copy.spec.owner.namespace !== metadata.namespace) return undefined
   return predatesNamespace(copy, registry) ? copy : undefined
+}
+
+/** A retained volume briefly has no record while that changes namespaces, and a revert waits for the new one. */
+function draftRecord(volumeName: string, registry: Registry): Copy | undefined {
+  const volume = find(registry, PersistentVolume, undefined, volumeName) as PersistentVolume | undefined
+  const { namespace, name } = volume?.spec.claimRef ?? {}
+  if (namespace === undefined || name === undefined) return undefined
+  const owner = { kind: 'PersistentVolumeClaim', namespace, name }
+  return { metadata: { name: volumeName, namespace }, spec: { owner, volumeName } } as Copy
 }
 
 function followsFormerCopy({ metadata, spec }: VolumeTransfer, registry: Registry): boolean {

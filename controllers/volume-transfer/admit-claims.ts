@@ -23,6 +23,7 @@ import {
   phaseAgeMs,
   type Transfer,
 } from './observed.ts'
+import { awaitsRecords } from './pending-records.ts'
 import { placeGroup } from './replicas.ts'
 import { fail, report, type Step, WAIT } from './steps.ts'
 
@@ -35,6 +36,7 @@ const SIBLING_TIMEOUT_MS = 5_000
 export function admitClaim(transfer: Transfer, observed: Observed): Step {
   const request = findRequest(transfer, observed)
   if (request && request.status?.phase === undefined) return WAIT
+  if (awaitsRecords(transfer, observed)) return WAIT
   const members = collectMembers(transfer, observed)
   const refusal = findGroupFailure(transfer, observed) ?? findMemberRefusal(members, observed)
   if (refusal) return fail(transfer, refusal)

@@ -145,6 +145,11 @@ function observe(namespace: string, sources: Sources, signal: AbortSignal): Cont
     getClaim: (name = '') => claims.get(`${namespace}/${name}`),
     listClaims: () => claims.inGroup(namespaceOf, namespace),
     listCopies: () => copies.inGroup(namespaceOf, namespace),
+    listRelocatedCopies: () =>
+      copies
+        .inGroup(namespaceOf, UNIT_BACKUP_NAMESPACE)
+        .filter(({ spec }) => spec.owner.namespace === namespace && namespace !== UNIT_BACKUP_NAMESPACE),
+    listVolumes: () => volumes.list().filter(({ spec }) => spec.claimRef?.namespace === namespace),
     getVolume: (name = '') => volumes.get(name),
     getUnit: (name = '') => units.get(name),
     listClaimPods: (name = '') => pods.inGroup(claimKeysOf, `${namespace}/${name}`),

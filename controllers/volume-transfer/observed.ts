@@ -36,6 +36,10 @@ export interface Observed {
   readonly getClaim: (name: string | undefined) => Readonly<PersistentVolumeClaim> | undefined
   readonly listClaims: () => readonly Readonly<PersistentVolumeClaim>[]
   readonly listCopies: () => readonly Copy[]
+  /** The namespace's records that are still in the system namespace, which held them while it was deleted. */
+  readonly listRelocatedCopies: () => readonly Copy[]
+  /** The volumes whose `claimRef` names the namespace. */
+  readonly listVolumes: () => readonly Volume[]
   readonly getVolume: (name: string | undefined) => Volume | undefined
   readonly getUnit: (name: string | undefined) => Readonly<Unit> | undefined
   readonly listClaimPods: (claimName: string | undefined) => readonly Readonly<Pod>[]

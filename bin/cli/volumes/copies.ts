@@ -50,7 +50,8 @@ export async function requireCopies(session: Session, owner: BackupSource): Prom
 
 /**
  * Returns the owner's copies once the controller has given each a role and moved it into its namespace, which takes a
- * moment after the namespace is recreated. At the timeout, returns them as they are.
+ * moment after the namespace is recreated. At the timeout, returns them as they are. A transfer waits for the records
+ * too, but the command needs them earlier, to choose the copy.
  */
 export async function settleCopies(session: Session, owner: BackupSource, copies: Copy[]): Promise<Copy[]> {
   const isElsewhere = ({ metadata, spec }: Copy): boolean => metadata.namespace !== spec.owner.namespace

@@ -12,6 +12,7 @@ import {
   RoleBinding,
   VolumeTransfer,
 } from '../../../crds/index.ts'
+import { isFinished } from '../../../crds/machine/volume-transfer.ts'
 import { editableContent } from '../../../lib/domain/history/content.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { createOddFiles, describeFiles, shell } from '../../support/backups/odd-files.ts'
@@ -247,9 +248,8 @@ test('an import brings back a deleted namespace with its labels and its tenant',
   await run(`volume export pvc/returning/data --to ${tempDir()}/copy`, tenant)
 })
 
-test('a revert directly after the undo of its namespace waits for the record of the copy', async () => {
-  const namespace = 'hasty'
-  const volumeName = await installClaim(namespace)
+/** Resolves once the record of the volume is in the system namespace. */
+async function deleteNamespace(namespace: string, volumeName: string): Promise<void> {
   const isRelocated = async () => {
     const { items } = await fleet.admin.list(DataCopy, { namespace: 'kube-system' })
     const isKept = items.some(({ metadata, status }) => metadata.name === volumeName && status?.role === 'Kept')
@@ -257,6 +257,12 @@ test('a revert directly after the undo of its namespace waits for the record of 
   }
   await fleet.admin.delete(Namespace, namespace)
   await until(isRelocated, { what: 'the deletion', ...SLOW })
+}
+
+test('a revert directly after the undo of its namespace waits for the record of the copy', async () => {
+  const namespace = 'hasty'
+  const volumeName = await installClaim(namespace)
+  await deleteNamespace(namespace, volumeName)
 
   await fleet.stopControllers()
   await run('undo namespace/hasty')
@@ -269,6 +275,47 @@ test('a revert directly after the undo of its namespace waits for the record of 
   const { code, stderr } = await revert.ended
   assert.is(code, 0, stderr)
   assert.is(await locate(namespace, 'data'), join(volumes, volumeName))
+})
+
+test('a VolumeTransfer that is created directly after the undo of its namespace waits too', async () => {
+  const namespace = 'direct'
+  const volumeName = await installClaim(namespace)
+  await deleteNamespace(namespace, volumeName)
+
+  await fleet.stopControllers()
+  try {
+    await run('undo namespace/direct')
+    const revert = { metadata: { name: 'back' }, spec: { claimName: 'data', copyName: volumeName } }
+    await fleet.admin.create(VolumeTransfer, revert, { namespace })
+  } finally {
+    fleet.startControllers()
+  }
+  const readRevert = () => fleet.admin.get(VolumeTransfer, 'back', { namespace })
+  await until(async () => isFinished(await readRevert()), { what: 'the end of the revert', ...SLOW })
+  const { status } = await readRevert()
+  assert.is(status?.phase, 'Succeeded', status?.message)
+  assert.is(await locate(namespace, 'data'), join(volumes, volumeName))
+})
+
+test('the next tenant cannot revert to a retained volume while it has no record', async () => {
+  const namespace = 'unrecorded'
+  const volumeName = await installClaim(namespace)
+  const retained = { spec: { persistentVolumeReclaimPolicy: 'Retain' } }
+  await fleet.admin.patch(PersistentVolume, volumeName, { type: 'merge', body: retained })
+  await deleteNamespace(namespace, volumeName)
+
+  await fleet.stopControllers()
+  try {
+    await fleet.admin.create(Namespace, { metadata: { name: namespace } })
+    const tenant = { kubeconfig: await createUser('uma', 'edit', namespace) }
+    await fleet.admin.delete(DataCopy, volumeName, { namespace: 'kube-system' })
+    const manifest = join(tempDir(), 'revert.json')
+    const revert = { metadata: { name: 'back', namespace }, spec: { claimName: 'data', copyName: volumeName } }
+    writeFileSync(manifest, JSON.stringify({ apiVersion: 'flotilla.dev/v1', kind: 'VolumeTransfer', ...revert }))
+    await assertFails(`apply -f ${manifest}`, /predates the namespace/, tenant)
+  } finally {
+    fleet.startControllers()
+  }
 })
 
 test.run()

@@ -164,7 +164,7 @@ test('a revert to a copy includes the claims that switched with it, also without
   )
 })
 
-test('a revert recreates the claims that were deleted in use', async () => {
+function deleteClaimsInUse(): Simulation {
   const fleet = createFleet()
   fleet.delete(Pod, 'db-0')
   for (const name of CLAIMS) {
@@ -175,6 +175,11 @@ test('a revert recreates the claims that were deleted in use', async () => {
     })
   }
   recordKeptCopies(fleet, 'DeletedInUse')
+  return fleet
+}
+
+test('a revert recreates the claims that were deleted in use', async () => {
+  const fleet = deleteClaimsInUse()
   await request(fleet, 'back', REVERT)
   assert.equal(
     CLAIMS.map((claim) => fleet.mountable(claim)),
@@ -182,6 +187,28 @@ test('a revert recreates the claims that were deleted in use', async () => {
   )
   assert.is(fleet.get(PersistentVolumeClaim, 'wal')?.spec.resources?.requests?.storage, '3Gi')
   assert.is(fleet.get(PersistentVolume, 'old-wal')?.spec.persistentVolumeReclaimPolicy, 'Delete')
+})
+
+for (const late of ['old-data', 'old-wal'])
+  test(`a revert waits for the record of ${late}, and then includes every claim`, async () => {
+    const fleet = deleteClaimsInUse()
+    const record = fleet.get(DataCopy, late) ?? {}
+    fleet.delete(DataCopy, late)
+    await request(fleet, 'back', REVERT)
+    fleet.put(DataCopy, late, record)
+    await fleet.advance(6_000)
+    const volumes = CLAIMS.map((claim) => fleet.mountable(claim))
+    assert.equal([fleet.status('back').phase, volumes], ['Succeeded', ORIGINALS])
+  })
+
+test('a revert fails if the record of its copy never appears, and at once if the copy is unknown', async () => {
+  const fleet = deleteClaimsInUse()
+  fleet.delete(DataCopy, 'old-data')
+  const unknown = await request(fleet, 'typo', { ...REVERT, copyName: 'odl-data' })
+  assert.match(unknown.message ?? '', 'has no kept copy odl-data')
+  await request(fleet, 'back', REVERT)
+  await fleet.advance(30_000)
+  assert.match(fleet.status('back').message ?? '', 'has no kept copy old-data')
 })
 
 test('claims that were deleted with their namespace are reverted together, although their records are new', async () => {

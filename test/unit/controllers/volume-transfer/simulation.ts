@@ -223,6 +223,8 @@ export class Simulation {
       getClaim: (name) => this.get(PersistentVolumeClaim, name),
       listClaims: () => this.list(PersistentVolumeClaim),
       listCopies: () => this.list(DataCopy),
+      listRelocatedCopies: () => this.list(DataCopy).filter(({ metadata }) => metadata.namespace !== 'shop'),
+      listVolumes: () => this.list(PersistentVolume),
       getVolume: (name) => this.get(PersistentVolume, name),
       getUnit: (name) => this.get(Unit, name),
       listClaimPods: (name = '') => this.list(Pod).filter((pod) => claimNames(pod).includes(name)),

@@ -1,0 +1,31 @@
+/** Holds back a revert until the DataCopies are complete, which takes a moment after a namespace is recreated. Pure. */
+
+import { directoryMachine, directoryState } from '../../crds/machine/volume-directories.ts'
+import { pinnedMachine } from '../../lib/domain/data-copies/volume-affinity.ts'
+import { findVolumeCopy, type Observed, phaseAgeMs, type Transfer, type Volume } from './observed.ts'
+
+/** A record that only a lost machine can complete must not block every revert in its namespace. */
+const RECORD_TIMEOUT_MS = 30_000
+
+/** The records of the other claims count too, because they decide which claims go back together. */
+export function awaitsRecords(transfer: Transfer, observed: Observed): boolean {
+  const { copyName } = transfer.spec
+  if (copyName === undefined || transfer.metadata.deletionTimestamp) return false
+  if (phaseAgeMs(transfer, observed) > RECORD_TIMEOUT_MS) return false
+  const copies = observed.listCopies()
+  const withoutRole = copies.filter(({ status }) => status?.role === undefined)
+  const unrecorded = observed.listVolumes().filter((volume) => lacksRecord(volume, observed))
+  const pending = [...observed.listRelocatedCopies(), ...withoutRole, ...unrecorded]
+  // The server cannot have checked whether the user may revert to a copy that has neither a record nor a volume.
+  const isKnown = [...copies, ...pending].some(({ metadata }) => metadata.name === copyName)
+  return isKnown && pending.length > 0
+}
+
+/** Only a volume on a known machine gets a record. */
+function lacksRecord(volume: Volume, observed: Observed): boolean {
+  const { claimRef, persistentVolumeReclaimPolicy } = volume.spec
+  const isRetained = claimRef?.uid !== undefined && persistentVolumeReclaimPolicy === 'Retain'
+  const machineName = directoryMachine(volume) ?? pinnedMachine(volume)
+  const hasFiles = machineName !== undefined && directoryState(volume) !== 'Pending'
+  return isRetained && hasFiles && findVolumeCopy(volume, observed) === undefined
+}
