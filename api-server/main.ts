@@ -86,15 +86,20 @@ export async function startApiServer(options: ApiServerOptions): Promise<ApiServ
   const dataDir = resolve(options.dataDir)
   await mkdir(dataDir, { recursive: true, mode: 0o700 })
   const cleanups: Cleanup[] = []
+  const shutdown = new AbortController()
+  const etcd = options.etcd && { ...options.etcd, shutdown: shutdown.signal }
+  const close = () => closeAll(cleanups, shutdown)
   try {
-    return await startComponents({ ...options, dataDir }, addresses, cleanups)
+    const server = await startComponents({ ...options, dataDir, ...(etcd && { etcd }) }, addresses, cleanups)
+    return { ...server, close }
   } catch (error) {
-    await closeAll(cleanups)
+    await close()
     throw error
   }
 }
 
-async function closeAll(cleanups: Cleanup[]): Promise<void> {
+async function closeAll(cleanups: Cleanup[], shutdown: AbortController): Promise<void> {
+  shutdown.abort()
   for (const close of cleanups.splice(0).toReversed()) await close()
 }
 
@@ -102,7 +107,7 @@ async function startComponents(
   options: ApiServerOptions,
   addresses: readonly Address[],
   cleanups: Cleanup[],
-): Promise<ApiServer> {
+): Promise<Omit<ApiServer, 'close'>> {
   const { dataDir, log } = options
   const metrics = createMetrics()
   const { store, pki, fleetID, damaged } = await openEncryptedStore(options, metrics, cleanups)
@@ -174,7 +179,6 @@ async function startComponents(
     registry: running.registry,
     failed: Promise.race([running.failed, damaged]),
     controllersKubeconfig: () => controllersKubeconfig(pki, dataDir, url),
-    close: () => closeAll(cleanups),
   }
 }
 

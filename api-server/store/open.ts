@@ -14,6 +14,7 @@ export interface OpenOptions extends EmbeddedOptions {
     | 'tls'
     | 'prefix'
     | 'timeouts'
+    | 'shutdown'
     | 'watchEndpoints'
     | 'beforeReadAll'
     | 'aroundCompaction'

@@ -3,6 +3,9 @@
  *
  * A request that may have been sent is retried only if it is idempotent. One that was certainly not processed (no
  * connection, no leader) is always retried on the next endpoint. An election triggers the retries at once.
+ *
+ * A shutdown waits for many calls in sequence. During one, an outage is therefore waited out for one call timeout in
+ * total. After that, each call gets a single attempt, until etcd responds again.
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
@@ -36,6 +39,8 @@ export interface EndpointsOptions {
   readonly tls?: EtcdTls
   readonly timeouts?: Timeouts
   readonly log?: Pick<Logger, 'info' | 'warn'> | undefined
+  /** Aborts when the server begins to shut down. */
+  readonly shutdown?: AbortSignal | undefined
 }
 
 export interface CallOptions {
@@ -57,6 +62,7 @@ export class Endpoints {
   readonly #tls: EtcdTls
   #all: readonly Endpoint[]
   readonly #log: EndpointsOptions['log']
+  readonly #shutdown: AbortSignal | undefined
   readonly #probes = new Map<Endpoint, Promise<unknown>>()
   /** The last failure of each endpoint. */
   readonly #lastFailures = new Map<Endpoint, string>()
@@ -65,18 +71,19 @@ export class Endpoints {
   readonly #inOtherCluster = new Set<Endpoint>()
   readonly #elections: ElectionMonitor
   readonly #onResponse = new Set<() => void>()
-  /** An endpoint has failed, and none has served a request since. */
-  #isFailing = false
+  /** When an endpoint first failed. Undefined once any has served a request. */
+  #failingSinceMs: number | undefined
   #currentIndex = 0
   #clusterId: string | undefined
   #closed = false
 
-  constructor({ urls, tls = {}, timeouts = DEFAULT_TIMEOUTS, log }: EndpointsOptions) {
+  constructor({ urls, tls = {}, timeouts = DEFAULT_TIMEOUTS, log, shutdown }: EndpointsOptions) {
     if (urls.length === 0) throw new Error('no etcd endpoint was given')
     this.#tls = tls
     this.#all = urls.map((url) => createEndpoint(url, tls))
     this.timeouts = { attemptMs: scaledTimeout(timeouts.attemptMs), callMs: scaledTimeout(timeouts.callMs) }
     this.#log = log
+    this.#shutdown = shutdown
     this.#elections = new ElectionMonitor({
       members: () => (this.#closed ? [] : this.#all),
       pollTimeoutMs: this.timeouts.attemptMs,
@@ -119,12 +126,12 @@ export class Endpoints {
     // On a busy host, no poll may be recent. The polls still connect to every member that is reachable.
     const connected = others.find((other) => other.connected)
     this.#switchTo(responsive ?? connected ?? others[0] ?? endpoint, why)
-    this.#isFailing = true
+    this.#failingSinceMs ??= performance.now()
   }
 
   /** During an outage, waits until a request succeeds, for at most `timeoutMs`. */
   async recovered(timeoutMs: number): Promise<void> {
-    if (!this.#isFailing || this.#closed) return
+    if (this.#failingSinceMs === undefined || this.#closed) return
     await new Promise<void>((resolve) => {
       const done = () => {
         clearTimeout(timer)
@@ -141,7 +148,7 @@ export class Endpoints {
     if (endpoint === left || at < 0) return
     this.#currentIndex = at
     // Without a quorum, calls cycle through the endpoints. Only the first failover is logged.
-    if (!this.#isFailing)
+    if (this.#failingSinceMs === undefined)
       this.#log?.warn({ left: left.url, now: endpoint.url, why }, 'failing over to the next etcd endpoint')
     for (const listener of this.#failoverListeners) listener(left)
   }
@@ -159,7 +166,7 @@ export class Endpoints {
     this.#inOtherCluster.delete(endpoint)
     if (id === this.#clusterId) {
       this.#elections.observe(endpoint, response)
-      this.#isFailing = false
+      this.#failingSinceMs = undefined
       for (const listener of this.#onResponse) listener()
       return
     }
@@ -204,8 +211,15 @@ export class Endpoints {
       } catch (error) {
         sent = this.#classifyFailure(endpoint, error, options, sent) === 'unknown' || sent
       }
+      if (!this.#mayRetry()) throw asUnknownOutcome(new UnavailableError(this.#unreachableMessage()), sent && writes)
       if (tries % this.#all.length === 0) await delay(RETRY_MS)
     }
+  }
+
+  #mayRetry(): boolean {
+    if (!this.#shutdown?.aborted || this.#failingSinceMs === undefined) return true
+    const outageMs = performance.now() - this.#failingSinceMs
+    return outageMs < this.timeouts.callMs
   }
 
   close(): void {

@@ -42,6 +42,8 @@ export interface EtcdOptions {
   /** No other application writes to this etcd, which allows deletes while it is full. */
   readonly isDedicated?: boolean
   readonly timeouts?: Timeouts
+  /** Aborts when the server begins to shut down, which limits the retries during an outage. */
+  readonly shutdown?: AbortSignal
   /** As for the embedded store. */
   readonly historyMaxChanges?: number
   readonly historyMaxAgeMs?: number
@@ -75,9 +77,9 @@ interface Parts {
  * is reachable, and an Error if the existing data is unusable.
  */
 export async function openEtcdStore(options: EtcdOptions): Promise<EtcdStore> {
-  const { endpoints: urls, tls = {}, timeouts = DEFAULT_TIMEOUTS, log } = options
+  const { endpoints: urls, tls = {}, timeouts = DEFAULT_TIMEOUTS, log, shutdown } = options
   const layout = createLayout(options.prefix ?? DEFAULT_PREFIX, options.isDedicated)
-  const endpoints = new Endpoints({ urls, tls, timeouts, log })
+  const endpoints = new Endpoints({ urls, tls, timeouts, log, shutdown })
   options.watchEndpoints?.((now) => endpoints.update(now))
   try {
     const opened = await openMeta(endpoints, layout, (options.now ?? Date.now)())

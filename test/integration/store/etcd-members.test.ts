@@ -1,5 +1,6 @@
 /** Writes and watches while etcd members are killed, frozen or lose their quorum. */
 import * as assert from 'uvu/assert'
+import { Endpoints } from '../../../api-server/store/etcd/endpoints.ts'
 import { type EtcdOptions, type EtcdStore, openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
 import {
   type Event,
@@ -164,6 +165,38 @@ test('without a quorum, reads and writes fail within their deadline', async () =
     { timeouts },
   )
   await Promise.all([first, ...others].map((member) => member[Symbol.asyncDispose]()))
+})
+
+test('during a shutdown, calls wait out an outage only once, and are served when it ends', async () => {
+  const [first, second] = await startEtcdCluster(2)
+  if (first === undefined || second === undefined) throw new Error('no member')
+  const shutdown = new AbortController()
+  const timeouts = { attemptMs: 1_000, callMs: 3_000 }
+  const endpoints = new Endpoints({ urls: [first.url, second.url], timeouts, shutdown: shutdown.signal })
+  const read = () => endpoints.call('KV.Range', { key: Buffer.from('/a') }, { isIdempotent: true })
+  async function countFailedAttempts(): Promise<number> {
+    let count = 0
+    const stopCounting = endpoints.onFailover(() => count++)
+    assert.instance(await failure(read()), UnavailableError)
+    stopCounting()
+    return count
+  }
+  try {
+    await until(read, { what: 'a read' })
+    await second.crash()
+    await countFailedAttempts()
+    assert.ok((await countFailedAttempts()) > 1, 'a running server retries during a long outage')
+    shutdown.abort()
+    for (let call = 0; call < 3; call++) assert.is(await countFailedAttempts(), 1)
+
+    await second.restart()
+    await until(read, { what: 'a read with a quorum', timeoutMs: 30_000 })
+    await second.crash()
+    assert.ok((await countFailedAttempts()) > 1, 'a new outage is waited out, because it may be an election')
+  } finally {
+    endpoints.close()
+    await Promise.all([first, second].map((member) => member[Symbol.asyncDispose]()))
+  }
 })
 
 test('an unguarded write is not retried, and reports an unknown outcome', async () => {
