@@ -56,5 +56,11 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       failure: '@kubernetes',
       reason: 'It infers the packages from the names of internal functions, which the build no longer has.',
     },
+    ...['1.20', '1.34'].map((version) => ({
+      path: `test/integration/kubectl/kubectl-${version}.test.ts`,
+      test: '60-discovery: discovery lists resources, versions and documentation',
+      failure: 'rollouts flotilla.dev/v1 true Rollout',
+      reason: 'The list of resources has one more kind, Rollout.',
+    })),
   ],
 }
