@@ -249,7 +249,8 @@ export const DATA_ROWS: readonly Row[] = [
     prints: /^1 restored/m,
   },
   { command: 'volume schedule policy-{n} --backups @yearly', needs: 'admin', prepare: [[backupPolicy]] },
-  { command: 'backups restic snapshots', needs: 'edit' },
+  // The retention after the backups above may have locked the repository.
+  { command: 'backups restic snapshots --no-lock', needs: 'edit' },
   { command: 'backups rotate-key', needs: 'cluster-admin' },
   { command: 'backups disable', needs: 'cluster-admin' },
 ]
