@@ -6,6 +6,7 @@ import type { BackupSchedule } from '../../api-server/backups/index.ts'
 import { readKeyFile } from '../../api-server/backups/key-files.ts'
 import { createDirectory } from '../../lib/os/directory.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
+import { savedSetting } from '../../lib/os/installation.ts'
 import { parseBackupInterval, resolveBackupSchedule } from '../daemons/backup-flags.ts'
 
 const DROP_IN = '/etc/systemd/system/flotilla-server.service.d/backup-dir.conf'
@@ -29,13 +30,6 @@ export function installedSchedule(
     ...(backupKeyFile && { backupKeyFile }),
   }
   return resolveBackupSchedule(flags, true)
-}
-
-/** A value from the text of a settings file. */
-export function savedSetting(text: string, name: string): string | undefined {
-  const line = text.split('\n').findLast((each) => each.startsWith(`${name}=`))
-  const value = line?.slice(name.length + 1).trim()
-  return value?.replace(/^(["'])(.*)\1$/, '$2').replace(/\\(["\\$`])/g, '$1')
 }
 
 /**

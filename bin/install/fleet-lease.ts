@@ -1,11 +1,11 @@
 /** Gives a host that joins the lease of its fleet. */
 
 import { readFleetInfo } from '../../lib/domain/operations/client/fleet-info.ts'
+import { savedSetting } from '../../lib/os/installation.ts'
 import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { openPinnedApi } from '../cli/client/api.ts'
 import type { CommandContext } from '../cli/client/session.ts'
-import { savedSetting } from './backups.ts'
 
 export const LEASE_SETTING = 'FLOTILLA_LEASE_DURATION'
 

@@ -1,4 +1,4 @@
-/** Flotilla's directories on a host, and whether its systemd services are installed. */
+/** Flotilla's directories and settings on a host, and whether its systemd services are installed. */
 import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -18,6 +18,13 @@ export const CONFIG_DIR = '/etc/flotilla'
 
 /** A copy of the agent's list of servers. Its kubeconfig may name only this host's, which needs the data directory. */
 export const SERVERS_COPY = join(CONFIG_DIR, 'servers.json')
+
+/** A value from the text of a settings file. */
+export function savedSetting(text: string, name: string): string | undefined {
+  const line = text.split('\n').findLast((each) => each.startsWith(`${name}=`))
+  const value = line?.slice(name.length + 1).trim()
+  return value?.replace(/^(["'])(.*)\1$/, '$2').replace(/\\(["\\$`])/g, '$1')
+}
 
 export function isInstalled(): boolean {
   return ['/usr/lib/systemd/system', '/etc/systemd/system'].some((directory) =>

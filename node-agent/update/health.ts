@@ -7,7 +7,8 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import { isActive, type ObservedUnit } from '../../lib/domain/agent-api/observed-unit.ts'
 import type { TrialSettings, Workload } from '../../lib/domain/update/health-gates.ts'
 import { run } from '../../lib/os/command.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
+import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { get } from '../pods/probes/http.ts'
 
@@ -55,10 +56,11 @@ export function machineHealth(options: HealthOptions): Health {
     }),
     findFailure: async ({ gates, before, timeoutMs = UPDATE_DEFAULTS.gateMs }, signal) => {
       // A release that is confirmed without a server could not be rolled back remotely.
-      const unreachable = await runCheck(async (cut) => void (await pingServer(cut)), signal)
+      const unreachable = await runCheck('the server', async (cut) => void (await pingServer(cut)), signal)
       const answers = gates.map(async (gate) => {
+        const subject = `the health gate ${JSON.stringify(gate)}`
         const reasons = await Promise.all(
-          checksForGate(gate, before, inTrial).map((question) => runCheck(question, signal)),
+          checksForGate(gate, before, inTrial).map((question) => runCheck(subject, question, signal)),
         )
         const reason = reasons.filter((one) => one !== undefined).join('; ')
         return reason === '' ? [] : [{ reason, timeoutMs: durationOr(gate.timeout, timeoutMs) }]
@@ -91,12 +93,13 @@ function noticeRestarts(workloads: HealthOptions['workloads']): HealthOptions['w
 }
 
 /** A check that throws or times out fails. */
-async function runCheck(question: HealthCheck, signal: AbortSignal): Promise<string | undefined> {
+async function runCheck(subject: string, question: HealthCheck, signal: AbortSignal): Promise<string | undefined> {
   try {
-    return await withDeadline(signal, CHECK_TIMEOUT_MS, question)
+    return await withDeadline(signal, scaledTimeout(CHECK_TIMEOUT_MS), question)
   } catch (error) {
     signal.throwIfAborted()
-    return (error as Error).message
+    const { message } = error as Error
+    return error instanceof DeadlineError ? `${subject} gave ${message}` : message
   }
 }
 

@@ -8,10 +8,13 @@ import { CONTROL_PLANE } from '../../../lib/domain/diagnosis/report.ts'
 import { assess } from '../../../lib/domain/operations/client/diagnosis.ts'
 import { callRoute, type Route, readObject } from '../../../lib/domain/operations/client/objects.ts'
 import { listWorkloads } from '../../../lib/domain/upgrade/checks.ts'
-import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
+import { readTextIfExists } from '../../../lib/os/files.ts'
+import { CONFIG_DIR, DATA_DIR, savedSetting } from '../../../lib/os/installation.ts'
+import { configureTimeouts, scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { type FleetQueries, readCheckSettings, waitUntilHealthy } from '../../../node-agent/update/health-check.ts'
 import { openApi, openPinnedApi } from '../../cli/client/api.ts'
 import type { CommandContext, Session } from '../../cli/client/session.ts'
+import { configuredLeaseMs } from '../flags.ts'
 
 type Reader = Pick<Session, 'api' | 'signal'>
 
@@ -22,11 +25,19 @@ const PING_TIMEOUT_MS = 8_000
 /** Prints `healthy` once all checks have passed for the soak time. Rejects with a failure that outlasts its timeout. */
 export async function checkUpgrade(directory: string, { signal, print }: CommandContext): Promise<void> {
   const settings = await readCheckSettings(directory)
+  configureTimeouts(await readHostLeaseMs(settings.isServer))
   const api = settings.isServer ? await openLocalServer() : openApi({ kubeconfig: join(CONFIG_DIR, 'kubeconfig') }, {})
   const fleet = createFleetQueries({ api, signal }, settings.machine)
   if (!(await waitUntilHealthy(settings, fleet, signal))) return
   await print('healthy')
   await api.close()
+}
+
+/** The service that runs this command does not have the settings of the host's daemons. */
+async function readHostLeaseMs(isServer: boolean): Promise<number> {
+  const saved = await readTextIfExists(join(CONFIG_DIR, isServer ? 'server.env' : 'agent.env'))
+  const lease = savedSetting(saved ?? '', 'FLOTILLA_LEASE_DURATION')
+  return configuredLeaseMs({}, { FLOTILLA_LEASE_DURATION: lease })
 }
 
 function createFleetQueries(reader: Reader, machineName: string | undefined): FleetQueries {
@@ -36,7 +47,7 @@ function createFleetQueries(reader: Reader, machineName: string | undefined): Fl
     getLease: (name) => readObject(api, LEASES, name, { namespace: MACHINE_LEASES, signal }),
     listWorkloads: () => listWorkloads(api, machineName, signal),
     pingServer: async (deadline) =>
-      void (await callRoute(api, READINESS, { signal: deadline, timeoutMs: PING_TIMEOUT_MS })),
+      void (await callRoute(api, READINESS, { signal: deadline, timeoutMs: scaledTimeout(PING_TIMEOUT_MS) })),
     findLeaderProblem: async () => {
       try {
         const [leader] = await assess(reader, [{ kind: CONTROL_PLANE, name: 'leader' }])

@@ -1,9 +1,12 @@
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { mock } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { HealthGate } from '../../../../crds/update-policy/update-policy.ts'
 import { EMPTY_UNIT_FACTS } from '../../../../lib/domain/agent-api/observed-unit.ts'
+import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../../../lib/time/timeouts.ts'
 import { machineHealth } from '../../../../node-agent/update/health.ts'
 import { freePorts } from '../../../support/network/free-ports.ts'
 
@@ -97,6 +100,21 @@ test('a machine that reaches no API server is unhealthy, whatever its gates', as
   const cutOff = machineHealth({ ...options, pingServer: () => Promise.reject(new Error('no route to host')) })
   const illness = await cutOff.findFailure({ ...terms([]), timeoutMs: 60_000 }, signal)
   assert.equal(illness, { reason: 'no API server is reachable: no route to host', timeoutMs: 60_000 })
+})
+
+test('a gate has longer to answer on a host with a longer lease, and is named if it does not', async () => {
+  const hanging = machineHealth({ ...options, workloads: () => new Promise(() => {}) })
+  configureTimeouts(3 * DEFAULT_LEASE_DURATION_MS)
+  mock.timers.enable({ apis: ['setTimeout'] })
+  try {
+    const failure = hanging.findFailure(terms([{ workloadsBack: true }]), signal)
+    await setImmediate()
+    mock.timers.runAll()
+    assert.is((await failure)?.reason, 'the health gate {"workloadsBack":true} gave no answer within 30000 ms')
+  } finally {
+    mock.timers.reset()
+    configureTimeouts(DEFAULT_LEASE_DURATION_MS)
+  }
 })
 
 test('drained pods that the controller awaits fail the workloads gate', async () => {
