@@ -55,6 +55,9 @@ export const FILE_FOOTPRINTS: Readonly<Record<string, Footprint>> = {
   'test/faults/failover/half-dead.test.ts': 'host',
   // It limits the time without an order, and floods the disk that other steps would share.
   'test/faults/small-hosts/workloads.test.ts': 'host',
+  // They accept no failed request, which a stall that another step causes would produce.
+  'test/faults/package-upgrade/tenant-fleet.test.ts': 'host',
+  'test/faults/package-upgrade/tenant-fleet-from-0.4.0.test.ts': 'host',
   // It counts the OOM kills of the whole host.
   'test/faults/small-hosts/one-gibibyte.test.ts': 'host',
   // Its fleet must get all of the little CPU time that the test grants.
