@@ -12,7 +12,7 @@ import {
 } from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { claimKeyOf } from '../../crds/machine/volume-directories.ts'
+import { claimKeyOf, claimNamespaceOf } from '../../crds/machine/volume-directories.ts'
 import { affects, transferTarget, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
@@ -117,10 +117,6 @@ function ownersOfVolume(volume: Volume): string[] {
 
 function ownerNamespaceOf({ spec }: Copy): string {
   return spec.owner.namespace
-}
-
-function claimNamespaceOf({ spec }: Volume): string {
-  return spec.claimRef?.namespace ?? ''
 }
 
 /** The caches only show that a write may be due. They lag behind each other, so the write is planned from the server. */

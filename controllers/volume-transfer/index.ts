@@ -4,7 +4,7 @@ import { UNIT_BACKUP_NAMESPACE, VolumeBackup } from '../../crds/backup/volume-ba
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { PersistentVolume, type PersistentVolumeClaim, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { heldBy } from '../../crds/machine/volume-directories.ts'
+import { claimNamespaceOf, heldBy } from '../../crds/machine/volume-directories.ts'
 import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader, ApiWriter, HistoryReader } from '../../lib/client/client.ts'
@@ -122,7 +122,7 @@ function advance(sources: Sources): Reconcile {
 function sweep(sources: Sources): Reconcile {
   return async (_, { signal }) => {
     for (const volume of sources.volumes.inGroup(byTransferMark, 'marked')) {
-      const context = observe(volume.spec.claimRef?.namespace ?? '', sources, signal)
+      const context = observe(claimNamespaceOf(volume) ?? '', sources, signal)
       const step = endOrphanedHold(PersistentVolume, volume, context.observed)
       if (step) await apply(step, context)
     }
@@ -149,7 +149,7 @@ function observe(namespace: string, sources: Sources, signal: AbortSignal): Cont
       copies
         .inGroup(namespaceOf, UNIT_BACKUP_NAMESPACE)
         .filter(({ spec }) => spec.owner.namespace === namespace && namespace !== UNIT_BACKUP_NAMESPACE),
-    listVolumes: () => volumes.list().filter(({ spec }) => spec.claimRef?.namespace === namespace),
+    listVolumes: () => volumes.inGroup(claimNamespaceOf, namespace),
     getVolume: (name = '') => volumes.get(name),
     getUnit: (name = '') => units.get(name),
     listClaimPods: (name = '') => pods.inGroup(claimKeysOf, `${namespace}/${name}`),

@@ -54,6 +54,11 @@ export function claimKeyOf({ spec: { claimRef } }: Claimed): string | undefined 
   return claimRef && `${claimRef.namespace}/${claimRef.name}`
 }
 
+/** The namespace of the volume's claim. Also an index function for informers. */
+export function claimNamespaceOf({ spec }: Claimed): string | undefined {
+  return spec.claimRef?.namespace
+}
+
 export function directoryState({ metadata }: Volume): DirectoryState | undefined {
   return metadata.annotations?.[DIRECTORY_STATE] as DirectoryState | undefined
 }
