@@ -6,6 +6,8 @@ import { parseDurationMs } from '../../crds/kind/duration.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { describeFileError } from '../cli/terminal/failure.ts'
 
+export const LEASE_SETTING = 'FLOTILLA_LEASE_DURATION'
+
 const SHORTEST_MS = 2_000
 const LONGEST_MS = 300_000
 
@@ -15,7 +17,7 @@ export interface LeaseDurationFlag {
 
 export const leaseDurationOption = (what: string) =>
   new Option('--lease-duration <duration>', what)
-    .env('FLOTILLA_LEASE_DURATION')
+    .env(LEASE_SETTING)
     .argParser(parseLeaseDuration)
     .default(DEFAULT_LEASE_DURATION_MS, '8s')
 
@@ -40,11 +42,11 @@ export function configuredLeaseMs(
   { leaseDuration }: Partial<LeaseDurationFlag>,
   env: Readonly<Record<string, string | undefined>>,
 ): number {
-  const text = env.FLOTILLA_LEASE_DURATION
+  const text = env[LEASE_SETTING]
   try {
     return leaseDuration ?? (text ? parseLeaseDuration(text) : DEFAULT_LEASE_DURATION_MS)
   } catch (cause) {
-    throw new Error(`FLOTILLA_LEASE_DURATION=${text} is invalid: ${(cause as Error).message}`, { cause })
+    throw new Error(`${LEASE_SETTING}=${text} is invalid: ${(cause as Error).message}`, { cause })
   }
 }
 

@@ -6,8 +6,7 @@ import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../lib/time/tim
 import { errorMessage } from '../../lib/util/errors.ts'
 import { openPinnedApi } from '../cli/client/api.ts'
 import type { CommandContext } from '../cli/client/session.ts'
-
-export const LEASE_SETTING = 'FLOTILLA_LEASE_DURATION'
+import { LEASE_SETTING } from '../daemons/flags.ts'
 
 interface JoiningService {
   /** Credentials for a server of the fleet. */

@@ -8,7 +8,7 @@ import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { type CommandContext, runLocalCommand, withExamples } from '../cli/client/session.ts'
 import type { Io } from '../cli/terminal/io.ts'
 import { configDirOption } from '../cli/terminal/options.ts'
-import { isLeaseGiven, type LeaseDurationFlag, leaseDurationOption } from '../daemons/flags.ts'
+import { isLeaseGiven, LEASE_SETTING, type LeaseDurationFlag, leaseDurationOption } from '../daemons/flags.ts'
 import { parseAdvertiseHost } from '../daemons/server-flags.ts'
 import { joinWithBootstrapUrl } from './bootstrap/commands.ts'
 import { type Labels, labelOption } from './labels.ts'
@@ -95,7 +95,7 @@ async function joinFleet(
   const { print, signal } = session
   const starts = start && configDir === CONFIG_DIR && canInstallServices()
   const settings = new Map<string, string>()
-  if (leaseDuration !== DEFAULT_LEASE_DURATION_MS) settings.set('FLOTILLA_LEASE_DURATION', `${leaseDuration / 1_000}s`)
+  if (leaseDuration !== DEFAULT_LEASE_DURATION_MS) settings.set(LEASE_SETTING, `${leaseDuration / 1_000}s`)
   if (address !== undefined) settings.set('FLOTILLA_ADDRESS', address)
   if (starts && !invitation.asServer) return installAgent(settings, session, { invitation, name, labels, hasOwnLease })
   rejectAgentFlags(flags)

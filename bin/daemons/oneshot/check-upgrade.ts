@@ -14,7 +14,7 @@ import { configureTimeouts, scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { type FleetQueries, readCheckSettings, waitUntilHealthy } from '../../../node-agent/update/health-check.ts'
 import { openApi, openPinnedApi } from '../../cli/client/api.ts'
 import type { CommandContext, Session } from '../../cli/client/session.ts'
-import { configuredLeaseMs } from '../flags.ts'
+import { configuredLeaseMs, LEASE_SETTING } from '../flags.ts'
 
 type Reader = Pick<Session, 'api' | 'signal'>
 
@@ -36,8 +36,8 @@ export async function checkUpgrade(directory: string, { signal, print }: Command
 /** The service that runs this command does not have the settings of the host's daemons. */
 async function readHostLeaseMs(isServer: boolean): Promise<number> {
   const saved = await readTextIfExists(join(CONFIG_DIR, isServer ? 'server.env' : 'agent.env'))
-  const lease = savedSetting(saved ?? '', 'FLOTILLA_LEASE_DURATION')
-  return configuredLeaseMs({}, { FLOTILLA_LEASE_DURATION: lease })
+  const lease = savedSetting(saved ?? '', LEASE_SETTING)
+  return configuredLeaseMs({}, { [LEASE_SETTING]: lease })
 }
 
 function createFleetQueries(reader: Reader, machineName: string | undefined): FleetQueries {

@@ -8,7 +8,7 @@ import { hideInProcessList } from '../../../lib/os/process-list.ts'
 import { type CommandContext, runLocalCommand, withExamples } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 import { configDirOption, dataDirOption } from '../../cli/terminal/options.ts'
-import { isLeaseGiven, type LeaseDurationFlag, leaseDurationOption } from '../../daemons/flags.ts'
+import { isLeaseGiven, LEASE_SETTING, type LeaseDurationFlag, leaseDurationOption } from '../../daemons/flags.ts'
 import { parseAdvertiseHost } from '../../daemons/server-flags.ts'
 
 interface HostFlags extends LeaseDurationFlag {
@@ -84,7 +84,7 @@ async function bootstrap(text: string | undefined, flags: BootstrapFlags, io: Io
 
 /** Without the setting, the services take the lease of the fleet that they join. */
 function settingsOf({ leaseDuration, hasOwnLease }: HostFlags): Map<string, string> {
-  return new Map(hasOwnLease ? [['FLOTILLA_LEASE_DURATION', `${leaseDuration / 1_000}s`]] : [])
+  return new Map(hasOwnLease ? [[LEASE_SETTING, `${leaseDuration / 1_000}s`]] : [])
 }
 
 /** Starts the service and waits until this host is a member. */
