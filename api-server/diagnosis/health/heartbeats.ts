@@ -27,8 +27,7 @@ export function findSilence(machineName: string, view: View): Silence | undefine
 
 /** The machines that are still Ready, but have missed a heartbeat. */
 export function findSilentMachines(view: View): Notice[] {
-  const ready = view.list<Machine>(Machine).filter(isMachineReady)
-  return ready.flatMap((machine): Notice[] => {
+  return listReadyMachines(view).flatMap((machine): Notice[] => {
     const silence = findSilence(machine.metadata.name, view)
     if (silence === undefined) return []
     return [{ object: toObjectRef(machine), message: describeSilence(silence), isDown: true }]
@@ -37,8 +36,7 @@ export function findSilentMachines(view: View): Notice[] {
 
 /** The machines that are Ready only by what was stored before this server started, and are not yet silent. */
 export function findUnconfirmedMachines(view: View): Notice[] {
-  const ready = view.list<Machine>(Machine).filter(isMachineReady)
-  const unconfirmed = ready.filter(({ metadata }) => awaitsFirstHeartbeat(metadata.name, view))
+  const unconfirmed = listReadyMachines(view).filter(({ metadata }) => awaitsFirstHeartbeat(metadata.name, view))
   return unconfirmed.map((machine) => ({ object: toObjectRef(machine), message: UNCONFIRMED }))
 }
 
@@ -57,6 +55,10 @@ export function explainHeartbeats(object: PartialObject, assessment: Assessment,
   const health = assessment.health === 'failed' ? 'failed' : 'progressing'
   const next = [suggestAgentCheck(name), ...assessment.next]
   return { ...assessment, health, verdict: describeSilence(silence), tone, because, next }
+}
+
+function listReadyMachines(view: View): Readonly<Machine>[] {
+  return view.list<Machine>(Machine).filter(isMachineReady)
 }
 
 function awaitsFirstHeartbeat(machineName: string, view: View): boolean {
