@@ -32,6 +32,7 @@ const MachineList = z.object({
 
 type FleetContext = SshContext & { readonly serverCount: number; readonly dryRun?: true | undefined }
 
+const LIST_MACHINES = ['get', 'machines.flotilla.dev', '-o', 'json']
 const LOCAL_COMMAND_TIMEOUT_MS = 120_000
 
 /**
@@ -96,13 +97,18 @@ async function openWithKubeconfig(path: string, hosts: readonly Host[], context:
 /** A listed server may be down, because adding it again is its repair. */
 async function openThroughAnyServer(servers: readonly Host[]): Promise<Fleet | undefined> {
   for (const fleet of servers.map(openThroughServer)) {
-    const isReachable = await readNewestAgentVersion(fleet.flotilla).then(
-      () => true,
-      () => false,
-    )
-    if (isReachable) return fleet
+    if (await isReachable(fleet)) return fleet
   }
   return undefined
+}
+
+async function isReachable({ flotilla }: Fleet): Promise<boolean> {
+  try {
+    await flotilla(...LIST_MACHINES)
+    return true
+  } catch {
+    return false
+  }
 }
 
 /** The join token is created only after the package has been installed on the hosts. */
@@ -126,7 +132,7 @@ async function runThisProgram(args: readonly string[], { env, signal }: SshConte
 }
 
 async function readNewestAgentVersion(flotilla: RunFlotilla): Promise<string | undefined> {
-  const output = await flotilla('get', 'machines.flotilla.dev', '-o', 'json')
+  const output = await flotilla(...LIST_MACHINES)
   const { items } = MachineList.parse(JSON.parse(output))
   const versions = items.flatMap(({ status }) => status?.agentVersion || [])
   return versions.toSorted(compareReleases).at(-1)
