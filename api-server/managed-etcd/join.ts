@@ -40,6 +40,7 @@ interface Attempt extends JoinDeps {
 }
 
 const POLL_MS = 200
+const POLLING_STEPS: readonly Step['do'][] = ['publish', 'promote']
 const STATE_TIMEOUT_MS = 1_500
 /** The members dial a new peer ten times per second, and time out after five seconds. */
 const PEER_TIMEOUT_MS = 20_000
@@ -60,7 +61,7 @@ export async function joinCluster(deps: JoinDeps, signal: AbortSignal): Promise<
         logged('wait', errorMessage(error))
       })
       if (step === 'done' && attempt.child !== undefined) return attempt.child
-      if (step === undefined || step === 'promote') await delay(POLL_MS, undefined, { signal })
+      if (step === undefined || POLLING_STEPS.includes(step)) await delay(POLL_MS, undefined, { signal })
     }
   } catch (error) {
     // Before etcd stops: if a promotion has just succeeded, the removal needs this member's vote.
@@ -92,13 +93,18 @@ async function stopChild(attempt: Attempt): Promise<void> {
 async function removeOwnLearner({ cluster, member, log }: Attempt): Promise<boolean> {
   try {
     await cluster.alarms() // goes through raft, so the list that follows is current
-    const own = (await cluster.members()).find(({ peerURLs }) => peerURLs.includes(member.peerUrl))
+    const members = await cluster.members()
+    const own = members.find(({ name }) => name === member.name) ?? findByAddress(members, member.peerUrl)
     if (own?.isLearner) await cluster.remove(own.ID)
     return own?.isLearner ?? true
   } catch (err) {
     log.warn({ err }, "cannot remove this server's learner; the next join will")
     return false
   }
+}
+
+function findByAddress(members: readonly Member[], peerUrl: string): Member | undefined {
+  return members.find(({ peerURLs }) => peerURLs.includes(peerUrl))
 }
 
 /** Returns the step that it took. */
@@ -135,6 +141,10 @@ async function applyStep(step: Step, attempt: Attempt, members: readonly Member[
     attempt.mayBeMember = true
     if (!(await data.hasData())) await rejectUnreachableAddress(attempt)
     attempt.child = await attempt.start(bootstrapOf(await cluster.members(signal), member))
+  }
+  if (step.do === 'move') {
+    await rejectLiveMember(attempt, findByAddress(members, member.peerUrl))
+    await cluster.updatePeerUrl(step.id, member.peerUrl, signal)
   }
   if (step.do === 'promote') await cluster.promote(step.id, signal)
 }
@@ -236,6 +246,10 @@ type Step =
   /** Remove this server's member, because its local data is incomplete or its address has changed. */
   | { readonly do: 'remove'; readonly id: string; readonly isLearner: boolean; readonly reason: string }
   | { readonly do: 'start'; readonly reason: string }
+  /** Change the address of this server's voting member. */
+  | { readonly do: 'move'; readonly id: string; readonly reason: string }
+  /** Wait until the local etcd has published its name, by which a later attempt finds it at any address. */
+  | { readonly do: 'publish'; readonly reason: string }
   | { readonly do: 'promote'; readonly id: string; readonly reason: string }
   | { readonly do: 'done'; readonly reason: string }
 
@@ -244,20 +258,26 @@ type Step =
  *
  * Raft requires that a member ID never returns with less data than it acknowledged. A member is therefore resumed only
  * if its data is complete or it never ran. Otherwise it is removed and added under a new ID.
+ *
+ * A voter that has its data is always resumed, because the others may have no quorum without it, even to remove it.
  */
 export function planJoinStep({ members, name, peerUrl, hasData, isRunning }: JoinState): Step {
   const moved = members.find((member) => member.name === name && !member.peerUrls.includes(peerUrl))
-  if (moved !== undefined)
-    return { do: 'remove', id: moved.id, isLearner: moved.isLearner, reason: 'our member has our previous address' }
+  if (moved !== undefined) {
+    const { id, isLearner } = moved
+    if (isLearner || !hasData) return { do: 'remove', id, isLearner, reason: 'our member has our previous address' }
+    return isRunning
+      ? { do: 'move', id, reason: 'our member runs and is listed at our previous address' }
+      : { do: 'start', reason: 'our member votes at our previous address' }
+  }
   const own = members.find(({ peerUrls }) => peerUrls.includes(peerUrl))
   if (own === undefined) return { do: 'add', reason: 'no member has our address' }
   const { id, isLearner } = own
-  if (isRunning)
-    return isLearner
-      ? { do: 'promote', id, reason: 'our member runs and does not vote yet' }
-      : { do: 'done', reason: 'our member votes' }
+  if (isRunning && !isLearner) return { do: 'done', reason: 'our member votes' }
+  if (isRunning && own.name === '') return { do: 'publish', reason: 'our member runs and has no name yet' }
+  if (isRunning) return { do: 'promote', id, reason: 'our member runs and does not vote yet' }
   if (own.name === '' && !hasData) return { do: 'start', reason: 'our member was added and has never run' }
-  if (own.name === '')
+  if (own.name === '' && isLearner)
     return { do: 'remove', id, isLearner, reason: 'our member was interrupted during its first start' }
   if (!hasData) return { do: 'remove', id, isLearner, reason: 'our member has lost its data' }
   return { do: 'start', reason: 'our member has its data' }

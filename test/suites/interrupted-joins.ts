@@ -1,4 +1,4 @@
-/** Kills a joining server at random moments and restarts it with the same arguments until it is a member. */
+/** Kills a joining server at random moments, and then lets it finish its join, on other ports. */
 import * as assert from 'uvu/assert'
 import { joinArguments, joinServer, memberNotes } from '../support/etcd/managed-etcd.ts'
 import { seeded } from '../support/inputs/random.ts'

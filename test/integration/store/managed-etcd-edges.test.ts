@@ -3,12 +3,12 @@
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { type MemberFile, writeMemberFile } from '../../../api-server/managed-etcd/member.ts'
+import { type MemberFile, readMemberFile, writeMemberFile } from '../../../api-server/managed-etcd/member.ts'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { createClusterClient } from '../../../api-server/store/etcd/cluster.ts'
 import { ConfigMap } from '../../../crds/index.ts'
 import { interruptedJoins } from '../../suites/interrupted-joins.ts'
-import { memberNotes, startFirst } from '../../support/etcd/managed-etcd.ts'
+import { crashServers, joinServer, memberNotes, startFirst } from '../../support/etcd/managed-etcd.ts'
 import { runProcess } from '../../support/processes/process.ts'
 import { BUNDLE, flotilla, type Product } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -152,6 +152,22 @@ test('a server that may have joined cannot start a new cluster', async () => {
   const args = ['server', '--store', 'etcd', '--listen', '127.0.0.1:0', '--data-dir', dataDir, '--cluster-init']
   const { stderr } = await runProcess([process.execPath, BUNDLE, ...args], { timeoutMs: 20_000 })
   assert.match(stderr, /this server has not finished joining: start it with --join KUBECONFIG again/)
+})
+
+test('a second server that was killed just after its promotion resumes its join at another address', async () => {
+  await using only = await startFirst()
+  const dataDir = tempDir()
+  await crashServers([await joinServer(only.kubeconfig, { dataDir })])
+  const promoted = await readMemberFile(dataDir)
+  await writeMemberFile(dataDir, { ...promoted, phase: 'joining' })
+
+  await using resumed = await joinServer(only.kubeconfig, { dataDir })
+  await resumed.admin.create(ConfigMap, { metadata: { name: 'resumed' } }, IN)
+  const members = JSON.parse((await flotilla(['cluster', 'members', '-o', 'json'], resumed)).stdout)
+  const { peerUrl } = memberNotes(dataDir)
+  assert.is.not(peerUrl, promoted.peerUrl)
+  assert.is(members.length, 2)
+  assert.equal(members.find(({ name }) => name === promoted.name).peerUrls, [peerUrl])
 })
 
 test('a full etcd rejects writes with the next step, and recovers after deletes and defragmentation', async () => {

@@ -13,6 +13,7 @@ import { checkMemberRemoval, type MemberHealth } from '../../../../lib/domain/se
 const test = suite('managed etcd: decisions')
 
 const OURS = 'https://10.0.0.2:2380'
+const PREVIOUS = ['https://10.0.0.9:2380']
 const first: ListedMember = { id: '1', name: 'a', peerUrls: ['https://10.0.0.1:2380'], isLearner: false }
 const own = (facts: Partial<ListedMember>): ListedMember => ({
   id: '2',
@@ -33,8 +34,12 @@ const STEPS: Readonly<Record<string, Row>> = {
   'a learner that lost its data': [own({}), false, false, 'remove'],
   'killed before the promotion was recorded': [own({ isLearner: false }), true, false, 'start'],
   'a voter that lost its data': [own({ isLearner: false }), false, false, 'remove'],
-  'runs, and its name is not known yet': [own({ name: '' }), true, true, 'promote'],
-  'listed at its previous address': [own({ peerUrls: ['https://10.0.0.9:2380'] }), false, false, 'remove'],
+  'runs, and its name is not known yet': [own({ name: '' }), true, true, 'publish'],
+  'a voter whose name is not known yet': [own({ name: '', isLearner: false }), true, false, 'start'],
+  'a learner at its previous address': [own({ peerUrls: PREVIOUS }), true, false, 'remove'],
+  'a voter at its previous address': [own({ peerUrls: PREVIOUS, isLearner: false }), true, false, 'start'],
+  'a moved voter that runs': [own({ peerUrls: PREVIOUS, isLearner: false }), true, true, 'move'],
+  'a moved voter that lost its data': [own({ peerUrls: PREVIOUS, isLearner: false }), false, false, 'remove'],
   'runs as a learner': [own({}), true, true, 'promote'],
   'runs and votes': [own({ isLearner: false }), true, true, 'done'],
 }
