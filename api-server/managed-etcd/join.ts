@@ -11,6 +11,7 @@ import type { EtcdTls } from '../store/etcd/endpoint.ts'
 import { acceptsConnections, waitForConnection } from './addresses.ts'
 import { checkVersionStep, compareVersions } from './binary.ts'
 import type { EtcdDataDir, MemberFile } from './member.ts'
+import { updatePeerUrl } from './readiness.ts'
 import type { Bootstrap, EtcdChild } from './supervisor.ts'
 
 interface JoinDeps {
@@ -33,6 +34,8 @@ interface Attempt extends JoinDeps {
   readonly cluster: EtcdCluster
   readonly signal: AbortSignal
   child?: EtcdChild | undefined
+  /** Whether `child` was started without the member list, and so may have data that must be replaced. */
+  isProvisional?: boolean
   mayBeMember: boolean
   isVersionChecked?: true
   /** Another server's learner, and since when it has refused connections. */
@@ -40,7 +43,7 @@ interface Attempt extends JoinDeps {
 }
 
 const POLL_MS = 200
-const POLLING_STEPS: readonly Step['do'][] = ['publish', 'promote']
+const POLLING_STEPS: readonly Step['do'][] = ['move', 'publish', 'promote']
 const STATE_TIMEOUT_MS = 1_500
 /** The members dial a new peer ten times per second, and time out after five seconds. */
 const PEER_TIMEOUT_MS = 20_000
@@ -93,8 +96,7 @@ async function stopChild(attempt: Attempt): Promise<void> {
 async function removeOwnLearner({ cluster, member, log }: Attempt): Promise<boolean> {
   try {
     await cluster.alarms() // goes through raft, so the list that follows is current
-    const members = await cluster.members()
-    const own = members.find(({ name }) => name === member.name) ?? findByAddress(members, member.peerUrl)
+    const own = findOwnMember(await cluster.members(), member)
     if (own?.isLearner) await cluster.remove(own.ID)
     return own?.isLearner ?? true
   } catch (err) {
@@ -103,14 +105,30 @@ async function removeOwnLearner({ cluster, member, log }: Attempt): Promise<bool
   }
 }
 
-function findByAddress(members: readonly Member[], peerUrl: string): Member | undefined {
-  return members.find(({ peerURLs }) => peerURLs.includes(peerUrl))
+function findOwnMember(members: readonly Member[], { name, peerUrl }: MemberFile): Member | undefined {
+  return members.find((each) => each.name === name) ?? members.find(({ peerURLs }) => peerURLs.includes(peerUrl))
+}
+
+/** Members that have restarted answer only with a quorum. That may need our vote, so a failure starts the local etcd. */
+async function listMembers(attempt: Attempt): Promise<readonly Member[]> {
+  const { cluster, member, data, signal } = attempt
+  const listed = await cluster.members(signal).catch(async (error: unknown) => {
+    if (attempt.isResumed && attempt.child === undefined && !signal.aborted && (await data.hasData())) {
+      attempt.child = await attempt.start({ state: 'existing', peers: [{ name: member.name, url: member.peerUrl }] })
+      attempt.isProvisional = true
+    }
+    throw error
+  })
+  const isVoter = findOwnMember(listed, member)?.isLearner === false
+  if (attempt.isProvisional && !isVoter) await stopChild(attempt)
+  attempt.isProvisional = false
+  return listed
 }
 
 /** Returns the step that it took. */
 async function reconcile(attempt: Attempt, logged: (step: string, reason: string) => void): Promise<Step['do']> {
-  const { cluster, member, data, child, signal } = attempt
-  const listed = await cluster.members(signal)
+  const listed = await listMembers(attempt)
+  const { member, data, child } = attempt
   const members = listed.map(({ ID, name, peerURLs, isLearner }) => ({ id: ID, name, peerUrls: peerURLs, isLearner }))
   const step = planJoinStep({ ...member, members, hasData: await data.hasData(), isRunning: child !== undefined })
   logged(step.do, step.reason)
@@ -139,13 +157,14 @@ async function applyStep(step: Step, attempt: Attempt, members: readonly Member[
   }
   if (step.do === 'start') {
     attempt.mayBeMember = true
-    if (!(await data.hasData())) await rejectUnreachableAddress(attempt)
+    if (await data.hasData()) await rejectLiveMember(attempt, findOwnMember(members, member))
+    else await rejectUnreachableAddress(attempt)
     attempt.child = await attempt.start(bootstrapOf(await cluster.members(signal), member))
   }
-  if (step.do === 'move') {
-    await rejectLiveMember(attempt, findByAddress(members, member.peerUrl))
-    await cluster.updatePeerUrl(step.id, member.peerUrl, signal)
-  }
+  if (step.do === 'move')
+    await updatePeerUrl(cluster, member, signal).catch((cause: Error) => {
+      throw new FatalJoinError(cause.message, { cause })
+    })
   if (step.do === 'promote') await cluster.promote(step.id, signal)
 }
 
@@ -247,7 +266,7 @@ type Step =
   | { readonly do: 'remove'; readonly id: string; readonly isLearner: boolean; readonly reason: string }
   | { readonly do: 'start'; readonly reason: string }
   /** Change the address of this server's voting member. */
-  | { readonly do: 'move'; readonly id: string; readonly reason: string }
+  | { readonly do: 'move'; readonly reason: string }
   /** Wait until the local etcd has published its name, by which a later attempt finds it at any address. */
   | { readonly do: 'publish'; readonly reason: string }
   | { readonly do: 'promote'; readonly id: string; readonly reason: string }
@@ -267,7 +286,7 @@ export function planJoinStep({ members, name, peerUrl, hasData, isRunning }: Joi
     const { id, isLearner } = moved
     if (isLearner || !hasData) return { do: 'remove', id, isLearner, reason: 'our member has our previous address' }
     return isRunning
-      ? { do: 'move', id, reason: 'our member runs and is listed at our previous address' }
+      ? { do: 'move', reason: 'our member runs and is listed at our previous address' }
       : { do: 'start', reason: 'our member votes at our previous address' }
   }
   const own = members.find(({ peerUrls }) => peerUrls.includes(peerUrl))

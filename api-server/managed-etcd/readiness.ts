@@ -66,7 +66,7 @@ export async function waitForLeader(starting: StartingMember, signal: AbortSigna
 }
 
 /** etcd publishes its client URL itself, but not its peer URL. Returns false if the call must be repeated. */
-async function updatePeerUrl(
+export async function updatePeerUrl(
   cluster: EtcdCluster,
   { name, peerUrl }: MemberFile,
   signal: AbortSignal,

@@ -8,7 +8,13 @@ import { openPki } from '../../../api-server/pki/files.ts'
 import { createClusterClient } from '../../../api-server/store/etcd/cluster.ts'
 import { ConfigMap } from '../../../crds/index.ts'
 import { interruptedJoins } from '../../suites/interrupted-joins.ts'
-import { crashServers, joinServer, memberNotes, startFirst } from '../../support/etcd/managed-etcd.ts'
+import {
+  crashServers,
+  joinServer,
+  memberNotes,
+  restartFromDataDir,
+  startFirst,
+} from '../../support/etcd/managed-etcd.ts'
 import { runProcess } from '../../support/processes/process.ts'
 import { BUNDLE, flotilla, type Product } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -154,20 +160,42 @@ test('a server that may have joined cannot start a new cluster', async () => {
   assert.match(stderr, /this server has not finished joining: start it with --join KUBECONFIG again/)
 })
 
-test('a second server that was killed just after its promotion resumes its join at another address', async () => {
-  await using only = await startFirst()
-  const dataDir = tempDir()
+/** Leaves a second server as if it was killed just after its promotion, so that the first has no quorum. */
+async function interruptAfterPromotion(only: Product, dataDir: string): Promise<MemberFile> {
   await crashServers([await joinServer(only.kubeconfig, { dataDir })])
   const promoted = await readMemberFile(dataDir)
+  assert.ok(promoted)
   await writeMemberFile(dataDir, { ...promoted, phase: 'joining' })
+  return promoted
+}
 
-  await using resumed = await joinServer(only.kubeconfig, { dataDir })
-  await resumed.admin.create(ConfigMap, { metadata: { name: 'resumed' } }, IN)
-  const members = JSON.parse((await flotilla(['cluster', 'members', '-o', 'json'], resumed)).stdout)
-  const { peerUrl } = memberNotes(dataDir)
-  assert.is.not(peerUrl, promoted.peerUrl)
+async function assertMoved(server: Product, previous: MemberFile): Promise<void> {
+  await server.admin.create(ConfigMap, { metadata: { name: 'resumed' } }, IN)
+  const { stdout } = await flotilla(['cluster', 'members', '-o', 'json'], server)
+  const members: { name: string; peerUrls: string[] }[] = JSON.parse(stdout)
+  const { peerUrl } = memberNotes(server.dataDir)
+  assert.is.not(peerUrl, previous.peerUrl)
   assert.is(members.length, 2)
-  assert.equal(members.find(({ name }) => name === promoted.name).peerUrls, [peerUrl])
+  assert.equal(members.find(({ name }) => name === previous.name)?.peerUrls, [peerUrl])
+}
+
+test('a second server that already votes resumes its join at another address', async () => {
+  await using only = await startFirst()
+  const dataDir = tempDir()
+  const promoted = await interruptAfterPromotion(only, dataDir)
+  await using resumed = await joinServer(only.kubeconfig, { dataDir })
+  await assertMoved(resumed, promoted)
+})
+
+test('a second server that already votes resumes its join after the first has restarted too', async () => {
+  await using only = await startFirst()
+  const dataDir = tempDir()
+  const promoted = await interruptAfterPromotion(only, dataDir)
+  await crashServers([only])
+  const restarting = restartFromDataDir(only.dataDir)
+  await using resumed = await joinServer(only.kubeconfig, { dataDir })
+  await using _restarted = await restarting
+  await assertMoved(resumed, promoted)
 })
 
 test('a full etcd rejects writes with the next step, and recovers after deletes and defragmentation', async () => {
