@@ -1,4 +1,4 @@
 // deadline: 600 s
 import { upgradeFromRelease } from '../suites/upgrade-from-release.ts'
 
-upgradeFromRelease({ version: '0.1.0', lacksNamespacePolicies: true })
+upgradeFromRelease({ version: '0.1.0', lacksNamespacePolicies: true, needs: ['node 20-official'] })

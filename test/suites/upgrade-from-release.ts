@@ -13,7 +13,7 @@ import {
   untilUpgraded,
   upgradeHost,
 } from '../support/lab/release-hosts.ts'
-import { suiteOf } from '../support/requirements.ts'
+import { type Requirement, suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
@@ -21,6 +21,8 @@ export interface Release {
   readonly version: ReleaseVersion
   /** The release enforced neither Pod Security labels nor a list of announced names, so its pods may violate them. */
   readonly lacksNamespacePolicies?: boolean
+  /** What only the build of this release requires. */
+  readonly needs?: readonly Requirement[]
 }
 
 const TWO_HOSTS: Fleet = { hostNames: ['first', 'second'], isPackaged: true }
@@ -150,7 +152,7 @@ async function upgrade(release: Release, fleet: Fleet): Promise<void> {
 
 export function upgradeFromRelease(release: Release, fleet = TWO_HOSTS): void {
   const test = suiteOf(`upgrade from ${release.version}`, {
-    needs: ['lab', 'nftables', 'docker', 'kubectl', 'git history'],
+    needs: ['lab', 'nftables', 'docker', 'kubectl', 'git history', ...(release.needs ?? [])],
   })
   test.after(async () => {
     await lab?.close({ removeData: true })

@@ -9,8 +9,8 @@ const CACHED_KUBECTL_1_20 = join(ROOT, 'node_modules/.cache/kubectl-1.20/usr/bin
 /** The programs that `.ci/install` fetches because Debian 12 lacks them. */
 const INSTALLED_PROGRAMS = join(ROOT, 'node_modules/.cache/programs/bin')
 
-/** The builds of Node.js that `.ci/install` fetches. The official one needs other libraries than conda-forge's. */
-export type NodeBuild = '20' | '22' | '24' | '26' | '26-official'
+/** The builds of Node.js that `.ci/install` fetches. The official ones need other libraries than conda-forge's. */
+export type NodeBuild = '20' | '20-official' | '22' | '24' | '26' | '26-official'
 
 export function nodePath(build: NodeBuild): string {
   return join(ROOT, `node_modules/.cache/node-${build}/bin/node`)
@@ -173,6 +173,7 @@ const PROBES = {
   mmdebstrap: { holds: command('mmdebstrap'), lacking: 'mmdebstrap is not installed' },
   dpkg: { holds: command('dpkg-deb'), lacking: 'dpkg is not installed' },
   'node 20': nodeProbe('20', 'bash .ci/install'),
+  'node 20-official': nodeProbe('20-official', 'bash .ci/install --release'),
   'node 22': nodeProbe('22', 'bash .ci/install --release'),
   'node 24': nodeProbe('24', 'bash .ci/install'),
   'node 26': nodeProbe('26', 'bash .ci/install --release'),

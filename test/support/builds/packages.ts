@@ -1,9 +1,9 @@
 /** The packages of this build and of earlier releases. Each function that builds returns a directory of `buildOnce`. */
 import { readdirSync } from 'node:fs'
 import { cp } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { runProcess } from '../processes/process.ts'
-import { RELEASE_COMMITS } from '../requirements.ts'
+import { nodePath, RELEASE_COMMITS } from '../requirements.ts'
 import { buildOnce, digestFiles } from './cache.ts'
 import { extractCommit } from './commit-tree.ts'
 
@@ -65,10 +65,12 @@ export async function copyPackage(target: string, tree = ROOT): Promise<void> {
 
 /** The Debian package and the archive of an earlier release. */
 export async function buildReleasePackage(version: ReleaseVersion): Promise<string> {
-  const inputs = [...listReleaseInputs(version), await describeEmbeddedNode()]
+  // Release 0.1.0 embeds the executable on the PATH without its libraries, so that must be an official build.
+  const setPath = version === '0.1.0' ? `PATH="${dirname(nodePath('20-official'))}:$PATH" ` : ''
+  const inputs = [...listReleaseInputs(version), setPath || (await describeEmbeddedNode())]
   return buildOnce({ kind: `package-${version}`, inputs }, async (output) => {
     const tree = await extractCommit(RELEASE_COMMITS[version])
-    await runBuild('npm run --silent package', tree, output)
+    await runBuild(`${setPath}npm run --silent package`, tree, output)
   })
 }
 
