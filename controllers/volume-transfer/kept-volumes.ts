@@ -21,6 +21,7 @@ import {
   type Transfer,
   type Volume,
 } from './observed.ts'
+import { awaitsMachine } from './pending-records.ts'
 
 /** Undefined for another operation, and if the volume has been discarded or bound again. */
 export function findRevertedVolume(revert: Transfer, observed: Observed): Volume | undefined {
@@ -77,10 +78,20 @@ export function findKeptVolumeRefusal(revert: Transfer, observed: Observed): str
 
 function findCopyRefusal(revert: Transfer, observed: Observed): string | undefined {
   const copy = findNamedCopy(revert, observed)
-  if (copy && isKept(copy)) return undefined
+  if (copy && isKept(copy)) return findDelay(copy, observed)
   const { copyName } = revert.spec
   if (copy?.status?.role === 'Current') return `${copyName} is already the current copy`
   return `the claim has no kept copy ${copyName}; "flotilla volume list ${sourceKey(transferTarget(revert))}" shows its copies`
+}
+
+function findDelay(copy: Copy, observed: Observed): string | undefined {
+  if (!awaitsMachine(copy, observed)) return undefined
+  const { machineName } = copy.spec
+  const state = copy.status?.state
+  if (state === 'Unreachable')
+    return `the deleted data is on ${machineName}, which is not ready; start that machine, then try again`
+  if (state !== 'Present') return undefined
+  return `${machineName} has not yet reported the deleted data; try again, or run "flotilla why machine/${machineName}"`
 }
 
 /** The value of `SWITCHED_TOGETHER` for the volume that the transfer replaces. */

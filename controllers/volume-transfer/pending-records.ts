@@ -1,8 +1,12 @@
-/** Holds back a revert until the DataCopies are complete, which takes a moment after a namespace is recreated. Pure. */
+/**
+ * Holds back a revert until the DataCopies are complete, which takes a moment after a claim is deleted or a namespace is
+ * recreated. Pure.
+ */
 
-import { directoryMachine, directoryState } from '../../crds/machine/volume-directories.ts'
+import { directoryMachine, directoryState, isErasedWithClaim } from '../../crds/machine/volume-directories.ts'
+import { type Copy, isKept } from '../../lib/domain/data-copies/copies.ts'
 import { pinnedMachine } from '../../lib/domain/data-copies/volume-affinity.ts'
-import { findVolumeCopy, type Observed, phaseAgeMs, type Transfer, type Volume } from './observed.ts'
+import { boundVolume, findVolumeCopy, type Observed, phaseAgeMs, type Transfer, type Volume } from './observed.ts'
 
 /** A record that only a lost machine can complete must not block every revert in its namespace. */
 const RECORD_TIMEOUT_MS = 30_000
@@ -14,11 +18,21 @@ export function awaitsRecords(transfer: Transfer, observed: Observed): boolean {
   if (phaseAgeMs(transfer, observed) > RECORD_TIMEOUT_MS) return false
   const copies = observed.listCopies()
   const withoutRole = copies.filter(({ status }) => status?.role === undefined)
+  const unreported = copies.filter((copy) => copy.status?.state === 'Present' && awaitsMachine(copy, observed))
   const unrecorded = observed.listVolumes().filter((volume) => lacksRecord(volume, observed))
-  const pending = [...observed.listRelocatedCopies(), ...withoutRole, ...unrecorded]
+  const pending = [...observed.listRelocatedCopies(), ...withoutRole, ...unreported, ...unrecorded]
   // The server cannot have checked whether the user may revert to a copy that has neither a record nor a volume.
   const isKnown = [...copies, ...pending].some(({ metadata }) => metadata.name === copyName)
   return isKnown && pending.length > 0
+}
+
+/** The directory of a deleted claim can be bound again only after its machine has deleted the volume, and reported it. */
+export function awaitsMachine(copy: Copy, observed: Observed): boolean {
+  const { owner, volumeName, discard } = copy.spec
+  if (!isKept(copy) || discard || volumeName === undefined) return false
+  const volume = observed.getVolume(volumeName)
+  if (volume === undefined) return copy.status?.report?.volume === undefined
+  return isErasedWithClaim(volume) && volume !== boundVolume(owner.name, observed)
 }
 
 /** Only a volume on a known machine gets a record. */

@@ -10,6 +10,7 @@ import {
   VolumeTransfer,
 } from '../../../../crds/index.ts'
 import { KEEP_UNTIL, PREVIOUS_RECLAIM_POLICY, RELEASE_TIME, SOLE_REQUEST } from '../../../../crds/keys/volumes.ts'
+import { UNDO_PERIODS } from '../../../../crds/machine/agent-features.ts'
 import { isFinished, type TransferStatus } from '../../../../crds/machine/volume-transfer.ts'
 import { INPUT_STRIDE } from '../../../support/inputs/input-counts.ts'
 import { Simulation } from './simulation.ts'
@@ -209,6 +210,41 @@ test('a revert fails if the record of its copy never appears, and at once if the
   await request(fleet, 'back', REVERT)
   await fleet.advance(30_000)
   assert.match(fleet.status('back').message ?? '', 'has no kept copy old-data')
+})
+
+const DIRECTORY = 'pvc-4c1eb615-658a-482f-b151-874f487191a9'
+const UNDELETE = { claimName: 'data', copyName: DIRECTORY }
+
+/** Leaves the volume as it is until its machine has set the directory aside. */
+async function deleteUnusedClaim(): Promise<Simulation> {
+  const fleet = new Simulation()
+  fleet.addClaim('data', 'm1', DIRECTORY)
+  fleet.put(Machine, 'm1', { status: { agentFeatures: { version: '1', names: [UNDO_PERIODS] } } })
+  await fleet.run()
+  fleet.isRemovalDelayed = true
+  fleet.delete(PersistentVolumeClaim, 'data')
+  await fleet.run()
+  return fleet
+}
+
+test('a revert waits until the machine has deleted and reported the volume of a deleted claim', async () => {
+  const fleet = await deleteUnusedClaim()
+  await request(fleet, 'back', UNDELETE)
+  fleet.isRemovalDelayed = false
+  await fleet.advance(2_000)
+  fleet.put(DataCopy, DIRECTORY, { status: { report: { volume: { state: 'Deleted' } } } })
+  await fleet.advance(6_000)
+  assert.equal([fleet.status('back').phase, fleet.mountable('data')], ['Succeeded', DIRECTORY])
+})
+
+test('a revert names the machine that has yet to report the data of a deleted claim', async () => {
+  const fleet = await deleteUnusedClaim()
+  await request(fleet, 'slow', UNDELETE)
+  await fleet.advance(30_000)
+  assert.match(fleet.status('slow').message ?? '', 'm1 has not yet reported the deleted data')
+  fleet.setReady('m1', false)
+  await fleet.run()
+  assert.match((await request(fleet, 'down', UNDELETE)).message ?? '', 'on m1, which is not ready; start that machine')
 })
 
 test('claims that were deleted with their namespace are reverted together, although their records are new', async () => {

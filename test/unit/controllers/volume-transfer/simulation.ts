@@ -43,6 +43,8 @@ export class Simulation {
   nowMs = Date.parse('2026-01-01T00:00:00Z')
   /** Overrides what the agents report. */
   progress: object = {}
+  /** Whether the agents have yet to see the volumes of deleted claims. */
+  isRemovalDelayed = false
   readonly stoppedPods: string[] = []
   readonly #objects = new Map<string, ApiObject>()
 
@@ -91,9 +93,9 @@ export class Simulation {
   }
 
   /** A claim with the volume `old-NAME` and the backup `NAME`. */
-  addClaim(name: string, machine = 'm1'): void {
-    const claim = this.put(PersistentVolumeClaim, name, { spec: { volumeName: `old-${name}` } })
-    const directory = { name: `old-${name}`, machine, state: 'Created', reclaimPolicy: 'Delete' } as const
+  addClaim(name: string, machine = 'm1', volumeName = `old-${name}`): void {
+    const claim = this.put(PersistentVolumeClaim, name, { spec: { volumeName } })
+    const directory = { name: volumeName, machine, state: 'Created', reclaimPolicy: 'Delete' } as const
     this.put(PersistentVolume, directory.name, directoryFor(claim as PersistentVolumeClaim, directory))
     this.addBackup(name)
   }
@@ -205,7 +207,7 @@ export class Simulation {
     for (const volume of this.list(PersistentVolume)) {
       const { name } = volume.metadata
       const phase = this.get(PersistentVolumeClaim, volume.spec.claimRef?.uid) ? 'Bound' : 'Released'
-      if (isToBeRemoved(volume)) yield () => this.removeVolume(name)
+      if (isToBeRemoved(volume) && !this.isRemovalDelayed) yield () => this.removeVolume(name)
       else if (volume.status?.phase !== phase) yield () => this.put(PersistentVolume, name, { status: { phase } })
     }
   }
