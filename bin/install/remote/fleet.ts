@@ -84,19 +84,21 @@ async function openWithKubeconfig(path: string, hosts: readonly Host[], context:
     return { ca, version, flotilla }
   } catch (cause) {
     const servers = hosts.filter((host) => host.hasAdminKubeconfig && isSameFleet(host.ca, ca))
-    const fleet = await openThroughAnyServer(servers)
-    if (fleet) return fleet
-    const next =
-      servers.length > 0
-        ? 'The listed servers cannot reach the fleet either. List one that is running too.'
-        : 'List one of its servers too, or pass --kubeconfig with a new file name to create a fleet.'
+    const fleets = servers.map(openThroughServer)
+    const reachable = await findReachable(fleets)
+    if (reachable) return reachable
+    // A server that is down can still be diagnosed, but its errors would hide that of the kubeconfig.
+    if (fleets[0]) {
+      context.note(`warning: neither a listed server nor ${path} reaches the fleet:\n${errorMessage(cause)}`)
+      return fleets[0]
+    }
+    const next = 'List one of its servers too, or pass --kubeconfig with a new file name to create a fleet.'
     throw new Error(`cannot add hosts to the fleet in ${path}:\n${errorMessage(cause)}\n${next}`, { cause })
   }
 }
 
-/** A listed server may be down, because adding it again is its repair. */
-async function openThroughAnyServer(servers: readonly Host[]): Promise<Fleet | undefined> {
-  for (const fleet of servers.map(openThroughServer)) {
+async function findReachable(fleets: readonly Fleet[]): Promise<Fleet | undefined> {
+  for (const fleet of fleets) {
     if (await isReachable(fleet)) return fleet
   }
   return undefined

@@ -184,8 +184,8 @@ step('a lost kubeconfig is fetched from a server again', async () => {
 
 step("a listed server that is down does not hide the kubeconfig's error", async () => {
   await Promise.all(['a', 'b', 'c'].map((name) => hosts.on(name, 'systemctl stop flotilla-server')))
-  const output = await fails('root@b', /cannot add hosts to the fleet in/, /listed servers cannot reach the fleet/)
-  assert.not.match(output, '127.0.0.1')
+  const output = await fails('root@b', /^warning: neither a listed server nor \S+ reaches the fleet/m)
+  assert.match(output, `https://${hosts.machine('a').address}:6443`)
 })
 
 test.run()
