@@ -28,6 +28,7 @@ import { until, untilMatches } from '../../support/until.ts'
 export const SERVICES = ['units', 'pods'] as const
 export const SOURCES = ['m1', 'm2'] as const
 export const SLOW = { timeoutMs: 30_000 }
+const LAST_EVENTS = 80
 const IN_DEFAULT = { namespace: 'default' }
 const CREATED_KINDS = 'updatepolicies,units,deployments,statefulsets,daemonsets,pdb,pvc'
 
@@ -103,7 +104,11 @@ export class Fleet {
       if (!isServing) throw new Error(JSON.stringify(endpoints))
       return endpoints.map(({ nodeName = '' }) => nodeName).toSorted()
     }
-    return until(check, { what: `${service} has two ready endpoints`, ...SLOW })
+    return until(check, { what: `${service} has two ready endpoints`, ...SLOW }).catch(async (error: Error) => {
+      // They show why the replicas were placed where they are.
+      const events = await this.lab.kubectl('get', 'events', '-A', '--sort-by=.lastTimestamp')
+      throw new Error(`${error.message}\n${events.split('\n').slice(-LAST_EVENTS).join('\n')}`, { cause: error })
+    })
   }
 
   /** The state of the unit and the claim of the pod on a machine, as arguments of `volume move`. */
