@@ -12,6 +12,7 @@ import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import type { Result } from '../../lib/controller/controller.ts'
 import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import { MACHINE_BOOTSTRAPPERS_GROUP, SERVER_BOOTSTRAPPERS_GROUP } from '../../lib/domain/access/bootstrap-token.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { createCsr, keyHash, renewalDueMs, type Subject, splitPemCertificates } from '../../lib/pki/certificates.ts'
 import { sleep, sleepUntilClockStep, systemClock } from '../../lib/time/clock.ts'
@@ -27,7 +28,7 @@ export interface CertificateOptions {
   readonly subject: Subject
   /** PEM (PKCS #8), ECDSA P-256. */
   readonly key: string
-  /** Called once if the request is not approved automatically. */
+  /** Called once if the request of a joining host waits for an administrator. */
   readonly onWaiting?: (request: string) => void
   readonly signal: AbortSignal
 }
@@ -46,11 +47,13 @@ export class RequestDenied extends Error {
 const POLL_MS = 50
 const SLOW_POLL_MS = 1_000
 const AUTO_APPROVAL_MS = 3_000
+/** The server decides the requests of these groups by itself, however long that takes. */
+const AUTO_APPROVED_GROUPS: readonly string[] = [MACHINE_BOOTSTRAPPERS_GROUP, SERVER_BOOTSTRAPPERS_GROUP]
 
 /** The certificate with its chain, PEM. Rejects with a RequestDenied, an ApiError, or the signal's reason. */
 export async function requestCertificate(options: CertificateOptions): Promise<string> {
   const { client, host, signerName, subject, key, onWaiting, signal } = options
-  const { metadata } = await client.create(
+  const { metadata, spec } = await client.create(
     CertificateSigningRequest,
     {
       metadata: { name: `${host}-${randomBytes(4).toString('hex')}` },
@@ -62,6 +65,7 @@ export async function requestCertificate(options: CertificateOptions): Promise<s
     },
     { signal },
   )
+  const needsAdministrator = !spec.groups?.some((group) => AUTO_APPROVED_GROUPS.includes(group))
   const begun = performance.now()
   for (let isSlow = false; ; ) {
     const { status } = await client.get(CertificateSigningRequest, metadata.name, { signal })
@@ -70,7 +74,7 @@ export async function requestCertificate(options: CertificateOptions): Promise<s
     if (denied) throw new RequestDenied(denied.message || `the request ${metadata.name} was denied`, denied.reason)
     if (!isSlow && performance.now() - begun > AUTO_APPROVAL_MS) {
       isSlow = true
-      onWaiting?.(metadata.name)
+      if (needsAdministrator) onWaiting?.(metadata.name)
     }
     if (!(await sleep(systemClock, isSlow ? SLOW_POLL_MS : POLL_MS, signal))) throw signal.reason
   }

@@ -6,12 +6,19 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { KubeConfig } from '@kubernetes/client-node'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
+import { MACHINES_GROUP, machineUser } from '../../../crds/access/identity.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { CertificateSigningRequest, Lease, Secret } from '../../../crds/index.ts'
+import { MACHINE_SIGNER } from '../../../crds/keys/access.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { connect } from '../../../lib/client/client.ts'
+import { generatePrivateKey } from '../../../lib/pki/certificates.ts'
+import { requestCertificate } from '../../../node-agent/machine/certificate.ts'
 import { fetchServedCertificate } from '../../support/auth/served-certificate.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { type Finished, type RunningProcess, runProcess } from '../../support/processes/process.ts'
@@ -268,6 +275,28 @@ test('a kubeadm token admits a machine after approval', async () => {
   const { code, stderr } = await runProcess(kubectl, { timeoutMs: 20_000 })
   assert.is(code, 0, stderr)
   await joining.waitForLine(/^joined as byhand: /)
+})
+
+test('a slow automatic approval does not call for an administrator', async () => {
+  const words = await line()
+  const kubeconfig = new KubeConfig()
+  kubeconfig.loadFromFile(server.kubeconfig)
+  kubeconfig.users = kubeconfig.users.map(({ name }) => ({ name, token: words[words.indexOf('--token') + 1] ?? '' }))
+  const client = connect({ kubeconfig })
+  let reads = 0
+  // The first answer is that of a server that has not signed after several seconds.
+  const get = (...args: Parameters<typeof client.get>) => (reads++ === 0 ? delay(3_500, {}) : client.get(...args))
+  const awaited: string[] = []
+  await requestCertificate({
+    client: { create: client.create, get: get as typeof client.get },
+    host: 'patient',
+    signerName: MACHINE_SIGNER,
+    subject: { commonName: machineUser('patient'), organizations: [MACHINES_GROUP] },
+    key: await generatePrivateKey(),
+    onWaiting: (request) => awaited.push(request),
+    signal: AbortSignal.timeout(60_000),
+  }).finally(() => client.close())
+  assert.equal(awaited, [])
 })
 
 test('the server records the requester, regardless of what the request claims', async () => {
