@@ -61,7 +61,8 @@ const MANIFESTS = `
 ---
 {apiVersion: v1, kind: Service, metadata: {name: ledger}, spec: {type: NodePort, selector: {app: ledger}, ports: [{port: 8090, nodePort: 30090}]}}`
 
-const AFFECTED_IN_0_4_0 = ['unit/ledger.service', 'networkpolicy/shop/same-namespace', 'namespace/shop']
+/** Its `set isolation` adds no policy to a namespace that has those of a project, so there is none to name. */
+const AFFECTED_IN_0_4_0 = ['unit/ledger.service', 'namespace/shop']
 
 interface Database {
   readonly volume: string
