@@ -12,7 +12,7 @@ import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import type { Result } from '../../lib/controller/controller.ts'
 import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
-import { MACHINE_BOOTSTRAPPERS_GROUP, SERVER_BOOTSTRAPPERS_GROUP } from '../../lib/domain/access/bootstrap-token.ts'
+import { admittedHosts } from '../../lib/domain/access/bootstrap-token.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { createCsr, keyHash, renewalDueMs, type Subject, splitPemCertificates } from '../../lib/pki/certificates.ts'
 import { sleep, sleepUntilClockStep, systemClock } from '../../lib/time/clock.ts'
@@ -47,8 +47,6 @@ export class RequestDenied extends Error {
 const POLL_MS = 50
 const SLOW_POLL_MS = 1_000
 const AUTO_APPROVAL_MS = 3_000
-/** The server decides the requests of these groups by itself, however long that takes. */
-const AUTO_APPROVED_GROUPS: readonly string[] = [MACHINE_BOOTSTRAPPERS_GROUP, SERVER_BOOTSTRAPPERS_GROUP]
 
 /** The certificate with its chain, PEM. Rejects with a RequestDenied, an ApiError, or the signal's reason. */
 export async function requestCertificate(options: CertificateOptions): Promise<string> {
@@ -65,7 +63,7 @@ export async function requestCertificate(options: CertificateOptions): Promise<s
     },
     { signal },
   )
-  const needsAdministrator = !spec.groups?.some((group) => AUTO_APPROVED_GROUPS.includes(group))
+  const needsAdministrator = admittedHosts(spec.groups ?? []) === undefined
   const begun = performance.now()
   for (let isSlow = false; ; ) {
     const { status } = await client.get(CertificateSigningRequest, metadata.name, { signal })

@@ -9,6 +9,7 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import { ENDPOINT_SLICES, SECRETS } from '../../../lib/client/resources.ts'
 import { formatServerUrl } from '../../../lib/client/server-addresses.ts'
 import {
+  admittedHosts,
   hasExpired,
   MACHINE_BOOTSTRAPPERS_GROUP,
   newToken,
@@ -141,23 +142,17 @@ function describeToken(token: StoredToken) {
     expired: hasExpired(token, Date.now()),
     used: usedBy.length,
     maxUses: uses ?? null,
-    admits: admittedHosts(token) ?? null,
+    admits: admittedHosts(groups) ?? null,
     groups,
     description,
   }
-}
-
-/** Undefined if an administrator must approve each request. */
-function admittedHosts({ groups }: StoredToken): 'servers' | 'machines' | undefined {
-  if (groups.includes(SERVER_BOOTSTRAPPERS_GROUP)) return 'servers'
-  return groups.includes(MACHINE_BOOTSTRAPPERS_GROUP) ? 'machines' : undefined
 }
 
 function cellsOf(token: StoredToken): string[] {
   const { id, expiresAt, uses, usedBy, description = '' } = token
   const nowMs = Date.now()
   const life = expiresAt === undefined ? 'never' : humanDuration(expiresAt.getTime() - nowMs)
-  const admits = admittedHosts(token) ?? 'by hand'
+  const admits = admittedHosts(token.groups) ?? 'by hand'
   const used = `${usedBy.length}${uses === undefined ? '' : ` of ${uses}`}`
   return [id, hasExpired(token, nowMs) ? 'ended' : life, used, admits, description]
 }

@@ -15,6 +15,12 @@ export const BOOTSTRAPPERS_GROUP = 'system:bootstrappers'
 export const MACHINE_BOOTSTRAPPERS_GROUP = `${BOOTSTRAPPERS_GROUP}:flotilla:machines`
 export const SERVER_BOOTSTRAPPERS_GROUP = `${BOOTSTRAPPERS_GROUP}:flotilla:servers`
 
+/** The hosts that a token with these groups admits. Undefined if an administrator must approve each request. */
+export function admittedHosts(groups: readonly string[]): 'servers' | 'machines' | undefined {
+  if (groups.includes(SERVER_BOOTSTRAPPERS_GROUP)) return 'servers'
+  return groups.includes(MACHINE_BOOTSTRAPPERS_GROUP) ? 'machines' : undefined
+}
+
 const NAME_PREFIX = 'bootstrap-token-'
 const ALPHABET = 'abcdefghijklmnopqrstuvwxyz0123456789'
 
