@@ -1,5 +1,5 @@
 /** Runs the filters and scores of all rules to select a machine for one unit. */
-import { type Eligible, TOO_MANY } from './cache/eligible.ts'
+import { type Eligible, type SoftScore, TOO_MANY } from './cache/eligible.ts'
 import { FILTERS, PREFERENCES, SCORES } from './rules/index.ts'
 import type { Cluster, Filter, Host, PlacementRequest, Rejection, Rule, Score } from './rules/rule.ts'
 import { findStateHosts } from './rules/state.ts'
@@ -17,6 +17,13 @@ const RETURNING = FILTERS.filter(
 const NARROWING = FILTERS.filter(({ preFilter }) => preFilter)
 /** Preferences that are neither cached per constraint set nor part of the load heap. */
 const CHANGING_PREFERENCES = PREFERENCES.filter(({ isMachineOnly }) => !isMachineOnly)
+const LAST_CACHED_PREFERENCE = PREFERENCES.findLastIndex(({ isMachineOnly }) => isMachineOnly)
+
+/** The score of a preference that changes with the placed units. */
+interface ChangingScore extends SoftScore {
+  /** It takes precedence over a machine-only score. */
+  readonly outranksCache: boolean
+}
 
 interface NamedFilter extends Filter {
   readonly rule: string
@@ -66,17 +73,22 @@ export function selectBestHost(request: PlacementRequest, cluster: Candidates): 
     const candidates = rule.preFilter?.(rule.constraintOf(request), cluster)
     if (candidates) return scan(request, cluster, sortHosts(candidates).filter(eligible.has), accepts)
   }
-  const preferences = CHANGING_PREFERENCES.flatMap((rule) => {
-    const score = rule.score?.(rule.constraintOf(request), request, cluster)
-    return score
-      ? {
-          score,
-          min: rule.cacheHints?.minScore?.(rule.constraintOf(request), request, cluster) ?? Number.NEGATIVE_INFINITY,
-        }
-      : []
-  })
-  const found = preferences.length > 1 ? TOO_MANY : eligible.byLoad(request).best(accepts, preferences[0])
+  const preferences = prepareChangingScores(request, cluster)
+  // The heap is ordered by the machine-only scores, and its search can apply one more score after those.
+  const overridesOrder = eligible.scores.size > 0 && preferences.some(({ outranksCache }) => outranksCache)
+  const canUseHeap = preferences.length <= 1 && !overridesOrder
+  const found = canUseHeap ? eligible.byLoad(request).best(accepts, preferences[0]) : TOO_MANY
   return found === TOO_MANY ? scan(request, cluster, eligible.hosts(), accepts) : found
+}
+
+function prepareChangingScores(request: PlacementRequest, cluster: Cluster): ChangingScore[] {
+  return CHANGING_PREFERENCES.flatMap((rule) => {
+    const constraint = rule.constraintOf(request)
+    const score = rule.score?.(constraint, request, cluster)
+    if (!score) return []
+    const min = rule.cacheHints?.minScore?.(constraint, request, cluster) ?? Number.NEGATIVE_INFINITY
+    return { score, min, outranksCache: PREFERENCES.indexOf(rule) < LAST_CACHED_PREFERENCE }
+  })
 }
 
 function sortHosts(hosts: ReadonlySet<Host>): Host[] {

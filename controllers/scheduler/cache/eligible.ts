@@ -177,7 +177,7 @@ interface LoadHeap {
 }
 
 /** A score that takes precedence over load among machines of equal rank. */
-interface SoftScore {
+export interface SoftScore {
   readonly score: Score
   /** Lower bound of the score. */
   readonly min: number

@@ -59,14 +59,14 @@ export const FILTERS: readonly Rule[] = [
   maxPerMachine,
 ]
 
-/** Scores that take precedence over load. The machine-only ones must come first. */
+/** Scores that take precedence over load. A free port comes first, because few units can start without one. */
 export const PREFERENCES: readonly Rule[] = [
+  unitPorts,
   podNetwork,
   preferNoSchedule,
   preferred,
   nodeAffinity,
   claims,
-  unitPorts,
   podAffinity,
   spread,
   podSpread,

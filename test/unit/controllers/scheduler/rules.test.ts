@@ -2,9 +2,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/scheduler/plan.ts'
-import { PREFERENCES, RULES } from '../../../../controllers/scheduler/rules/index.ts'
+import { RULES } from '../../../../controllers/scheduler/rules/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
+import { reporting } from '../../../support/objects/network-conditions.ts'
 import { machine, unit } from '../../../support/objects/objects.ts'
 import { brief, east, fields, file, host, on, tainted, west } from './placement-objects.ts'
 
@@ -12,6 +13,7 @@ const test = suite('placement rules')
 
 const listener = (name: string, port: number, spec = {}) =>
   unit(name, { spec: { ports: [{ port, protocol: 'TCP' }], ...spec } })
+const prefersEast = { placement: { preferred: [{ weight: 5, machineSelector: { matchLabels: { region: 'east' } } }] } }
 const loadOnM2 = [unit('x.service', { spec: on('m2') }), unit('y.service', { spec: on('m2') })]
 
 type Row = readonly [title: string, units: readonly Unit[], machines: readonly Machine[], expect: readonly string[]]
@@ -23,6 +25,30 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       [listener('a.service', 80), listener('b.service', 80, on('m1')), ...loadOnM2],
       [east, west],
       ['a.service bind m2'],
+    ],
+    [
+      'a free port outweighs a preferred machine',
+      [listener('a.service', 80, prefersEast), listener('b.service', 80, on('m1'))],
+      [east, west],
+      ['a.service bind m2'],
+    ],
+    [
+      'a preference decides among the machines with a free port',
+      [listener('a.service', 80, prefersEast), unit('x.service', { spec: on('m1') })],
+      [east, west],
+      ['a.service bind m1'],
+    ],
+    [
+      'a free port outweighs a PreferNoSchedule taint',
+      [listener('a.service', 80), listener('b.service', 80, on('m2'))],
+      [tainted('m1', 'PreferNoSchedule'), west],
+      ['a.service bind m1'],
+    ],
+    [
+      'a free port outweighs a fault of the network, which can pass',
+      [listener('a.service', 80), listener('b.service', 80, on('m2'))],
+      [reporting(east, 'PeersUnreachable'), west],
+      ['a.service bind m1'],
     ],
     [
       'a different port is no conflict',
@@ -344,11 +370,6 @@ const TESTED_SEPARATELY = [
 
 test('every scheduling rule has a table of test cases', () => {
   assert.equal([...Object.keys(TABLES), ...TESTED_SEPARATELY].toSorted(), RULES.map(({ name }) => name).toSorted())
-})
-
-test('scores that depend only on the machine come first, because machines are cached in that order', () => {
-  const flags = PREFERENCES.map(({ isMachineOnly }) => isMachineOnly)
-  assert.ok(flags.lastIndexOf(true) < flags.indexOf(false))
 })
 
 test.run()
