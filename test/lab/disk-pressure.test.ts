@@ -225,7 +225,10 @@ step('the commands also work on a disk without a free block', async () => {
   try {
     await fillDisk(filler)
     const entries: FileEntry[] = JSON.parse(await run([...list, '-o', 'json'], tenant))
-    assert.is(entries.at(-1)?.path, 'ran')
+    // The writer can be stopped after it has created a file, and before it has filled it.
+    const nonEmpty = entries.filter(({ bytes }) => bytes > 0)
+    assert.match(nonEmpty[0]?.path ?? '', /^blob\./)
+    assert.is(nonEmpty.at(-1)?.path, 'ran')
     assert.is((await statfs(dataDir)).bavail, 0)
     await run(remove('blob*'), tenant)
     assert.not.match(await run(list, tenant), 'blob')
