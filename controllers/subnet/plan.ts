@@ -77,7 +77,9 @@ export function plan(observed: Observed): Action[] {
 /** Agents watch all Subnets anyway. Watching all Machines would send each of them every status update. */
 export function machineStateOf(machine: Readonly<Pick<Machine, 'status'>>): Status['machineState'] {
   if (findCondition(machine.status?.conditions, 'Ready')?.status === 'Unknown') return 'Lost'
-  return isIsolated(machine) ? 'Isolated' : undefined
+  // Agents abort connections to an isolated machine. An expired lease alone does not show that its workloads failed.
+  const hasOnlyLostLease = machine.status?.isolation?.reason === 'MachineLost'
+  return isIsolated(machine) && !hasOnlyLostLease ? 'Isolated' : undefined
 }
 
 /** Only a reservation outlives its machine. */

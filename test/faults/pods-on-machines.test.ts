@@ -115,8 +115,8 @@ test('apply --atomic reverts a targetPort on which nothing listens, and keeps on
 })
 
 /** Must run before other tests kill agents, because the machine shells go through them. */
-test('connections and DNS keep working while agents restart and the API server is down', () =>
-  stayConnected(fleet, faults, { restarts: 20 }))
+test('connections and DNS keep working while a lease expires, agents restart and the API server is down', () =>
+  stayConnected(fleet, faults, { restarts: 20, holdsBack: true }))
 
 test('containers keep running when their agent is killed', async () => {
   const { admin } = fleet.product

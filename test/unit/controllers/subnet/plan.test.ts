@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Action, plan } from '../../../../controllers/subnet/plan.ts'
+import { type Action, machineStateOf, plan } from '../../../../controllers/subnet/plan.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { parseRange } from '../../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
@@ -55,6 +55,17 @@ test('a lease reports that its machine is lost or isolated, until it recovers', 
   assert.not('machineState' in statusFor(lease(1), 'Ready', 'True'))
   const recovered = statusFor(lease(1, { ...lease(1).status, machineState: 'Lost' }), 'Ready', 'True')
   assert.ok('machineState' in recovered && recovered.machineState === undefined)
+})
+
+test('a lease does not report a machine as isolated for having lost its lease repeatedly', () => {
+  const stateFor = (phase: 'Isolated' | 'HeldBack', reason: 'MachineLost' | 'DiskFailure' | 'PodNetwork') => {
+    const isolation = { phase, reason, message: '', failures: 2, failedAt: NOW.toISOString() }
+    return machineStateOf({ status: { isolation } })
+  }
+  assert.is(stateFor('Isolated', 'MachineLost'), undefined)
+  assert.is(stateFor('HeldBack', 'MachineLost'), undefined)
+  assert.is(stateFor('Isolated', 'DiskFailure'), 'Isolated')
+  assert.is(stateFor('HeldBack', 'PodNetwork'), 'Isolated')
 })
 
 test('the network avoids the Service range', () => {
