@@ -15,9 +15,11 @@ const RETURNING = FILTERS.filter(
   ({ requiredDuringExecution, checksCapacity }) => requiredDuringExecution || checksCapacity,
 )
 const NARROWING = FILTERS.filter(({ preFilter }) => preFilter)
-/** Preferences that are neither cached per constraint set nor part of the load heap. */
-const CHANGING_PREFERENCES = PREFERENCES.filter(({ isMachineOnly }) => !isMachineOnly)
 const LAST_CACHED_PREFERENCE = PREFERENCES.findLastIndex(({ isMachineOnly }) => isMachineOnly)
+/** Preferences that are neither cached per constraint set nor part of the load heap. */
+const CHANGING_PREFERENCES = PREFERENCES.flatMap((rule, position) =>
+  rule.isMachineOnly ? [] : [{ rule, outranksCache: position < LAST_CACHED_PREFERENCE }],
+)
 
 /** The score of a preference that changes with the placed units. */
 interface ChangingScore extends SoftScore {
@@ -82,12 +84,12 @@ export function selectBestHost(request: PlacementRequest, cluster: Candidates): 
 }
 
 function prepareChangingScores(request: PlacementRequest, cluster: Cluster): ChangingScore[] {
-  return CHANGING_PREFERENCES.flatMap((rule) => {
+  return CHANGING_PREFERENCES.flatMap(({ rule, outranksCache }) => {
     const constraint = rule.constraintOf(request)
     const score = rule.score?.(constraint, request, cluster)
     if (!score) return []
     const min = rule.cacheHints?.minScore?.(constraint, request, cluster) ?? Number.NEGATIVE_INFINITY
-    return { score, min, outranksCache: PREFERENCES.indexOf(rule) < LAST_CACHED_PREFERENCE }
+    return { score, min, outranksCache }
   })
 }
 
