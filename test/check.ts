@@ -29,13 +29,17 @@ const generated = (script: string) => () =>
 const types = (project: string) => () =>
   commandOutcome([bin('tsc'), '--noEmit', '--checkers', '1', '-p', project], 'tsc')
 
-const checks: readonly Check[] = [
+/** Native programs, whose results do not depend on Node.js. They take most of the time. */
+const nativeChecks: readonly Check[] = [
   {
     name: 'lint and format',
     run: () => commandOutcome([bin('biome'), 'check', '--max-diagnostics=200', '.'], 'biome'),
   },
   { name: 'types', run: types('.') },
   { name: 'types of the page', run: types('bin/console/page') },
+]
+
+const nodeChecks: readonly Check[] = [
   { name: 'generated CRDs', run: generated('crds/gen.ts') },
   { name: 'generated reference', run: generated('bin/scripts/reference.ts') },
   { name: 'imports', run: async () => importRules(await sources) },
@@ -64,6 +68,11 @@ async function passes({ name, run }: Check): Promise<boolean> {
   return problems.length === 0
 }
 
+// CI's tests include `npm test` in a fresh clone of this tree, which would repeat the native checks.
+const leavesNativeChecks = process.env.CI === 'true' && process.argv.includes('--before-tests')
+const checks = leavesNativeChecks ? nodeChecks : [...nativeChecks, ...nodeChecks]
+
 console.log('check')
+if (leavesNativeChecks) console.log('  lint, format and types are checked by test/lab/fresh-clone.test.ts')
 const results = await Promise.all(checks.map(passes))
 process.exitCode = results.every(Boolean) ? 0 : 1

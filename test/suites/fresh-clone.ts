@@ -62,6 +62,8 @@ export function freshCloneSuite(build: NodeBuild): Test<Record<string, never>> {
 
   test('"npm test" passes, and leaves the clone unchanged', async () => {
     const output = await run('npm test', NPM_TEST_TIMEOUT_MS)
+    // CI runs these checks only here.
+    for (const check of ['lint and format', 'types', 'types of the page']) assert.match(output, `  ok   ${check}  `)
     assert.match(output, /\b[1-9]\d{3,5} passed, 0 failed/)
     assert.is(await run('git status --porcelain'), '')
   })
