@@ -127,7 +127,9 @@ test('containers keep running when their agent is killed', async () => {
   const engine = await dockerOf('m1')
   const starts = async () => {
     const own = (await engine.containers()).filter(({ labels }) => labels[LABEL.uid] === metadata.uid)
-    return own.map(({ id, state, startedAt }) => `${id} ${state} ${startedAt}`).toSorted()
+    // The listing soon estimates the times, because this process cannot see the machine's process IDs.
+    const inspected = await Promise.all(own.map(({ id }) => engine.inspect(id)))
+    return inspected.map((one) => `${one?.id} ${one?.state} ${one?.startedAt}`).toSorted()
   }
   const before = await starts()
   assert.is(before.length, 2)
