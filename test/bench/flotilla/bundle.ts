@@ -2,11 +2,13 @@
  * Benchmarks run a copy of dist/, so that a concurrent build cannot affect them. The copy includes the store's native
  * addon and the service files. It is placed under node_modules, where older builds find their addon.
  */
+import { execFileSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 
 const ROOT = join(import.meta.dirname, '../../..')
 const CACHE = join(ROOT, 'node_modules/.cache')
+const CODE_CACHE_TIMEOUT_MS = 120_000
 
 /** Gives `flotilla up` the store, the processes and the log level of an installed server. */
 export const INSTALLED_FLAGS = ['--store=etcd', '--controllers=separate', '--log-level=info'] as const
@@ -46,5 +48,12 @@ function copyOf(dist: string): string {
     const beside = join(dist, '..', name)
     if (existsSync(beside)) cpSync(beside, join(directory, name), { recursive: true })
   }
+  writeCodeCache(join(directory, 'dist'))
   return directory
+}
+
+/** The build's own cache can be for another Node.js, or for CI's snapshot. Releases up to 0.4.0 have no such script. */
+function writeCodeCache(dist: string): void {
+  const script = join(dist, 'write-code-caches.js')
+  if (existsSync(script)) execFileSync(process.execPath, [script], { timeout: CODE_CACHE_TIMEOUT_MS })
 }

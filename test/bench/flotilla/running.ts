@@ -29,7 +29,6 @@ const STOP_TIMEOUT_MS = 60_000
 
 /** Runs `flotilla <args>` until disposed, in a new data directory by default. */
 export async function startBenchFleet(args: readonly string[], dataDir = tempDir()): Promise<BenchFleet> {
-  const startMs = performance.now()
   const command = [
     process.execPath,
     ...nodeFlags(),
@@ -42,6 +41,7 @@ export async function startBenchFleet(args: readonly string[], dataDir = tempDir
     '--legacy-listen',
     '127.0.0.1:0',
   ]
+  const startMs = performance.now()
   const running = await startProcess(command, { env: args[0] === 'server' ? readMallocSettings('server') : {} })
   started.add(running)
   try {
