@@ -2,6 +2,7 @@
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease, Machine, Subnet } from '../../../crds/index.ts'
 import { describeHoldBack, isDeclaredRepaired, isOutOfService, LINK_SYMPTOMS } from '../../../crds/machine/isolation.ts'
+import { activeBackend, tunnelPort } from '../../../lib/domain/network/backend.ts'
 import { read } from '../../notifications/storage.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { type Detector, type Finding, toRef } from './detector.ts'
@@ -68,7 +69,9 @@ export function createSessionDetector(registry: Registry): Detector<Subnet> {
       const peers = added.flatMap(findRunningHolder)
       if (peers.length === 0) return []
       const summary = `lost its direct link to ${peers.join(', ')}`
-      const cause = 'WireGuard packets are dropped in at least one direction'
+      const root = read<Subnet>(registry, { kind: Subnet, namespace: undefined, name: spec.parent ?? '' })
+      const port = tunnelPort({ ...(root && activeBackend(root)), type: 'wireguard' })
+      const cause = `WireGuard packets are dropped in at least one direction; the path must allow UDP port ${port}`
       return [{ type: 'Failover', object: toRef(machine), reason: 'DirectLinkLost', summary, cause }]
     },
   }

@@ -1,10 +1,11 @@
 /** A machine that its peers cannot reach loses its traffic and its stateless workloads, until it is declared repaired. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Deployment, EndpointSlice, Machine, Pod, Service, Unit } from '../../../crds/index.ts'
+import { Deployment, EndpointSlice, Machine, Pod, Service, Subnet, Unit } from '../../../crds/index.ts'
 import type { PeerLink } from '../../../crds/machine/isolation-fields.ts'
 import { isIsolated } from '../../../lib/domain/machines/network-isolation.ts'
 import { isPodAvailable } from '../../../lib/domain/workloads/pod-state.ts'
+import { renewLease } from '../../support/fakes/simulated-machine.ts'
 import { reporting } from '../../support/objects/network-conditions.ts'
 import { flotilla } from '../../support/processes/product.ts'
 import { scenario } from '../../support/scenario.ts'
@@ -135,6 +136,25 @@ step('uncordon ends the hold-back, and clears the count', async () => {
   assert.is(await run('uncordon', 'm1'), 'machine/m1 was not cordoned\n')
   await untilMatches(() => listReadyMachines('all'), /^m1,/, {})
   assert.equal(await listStayingPods(), stayingPods)
+})
+
+test("the timeline names the fleet's port when a machine loses a WireGuard session", async () => {
+  const spec = { cidr: '10.244.0.0/16', backend: { type: 'wireguard', port: 51_999 } } as const
+  await fleet.admin.create(Subnet, { metadata: { name: 'net' }, spec })
+  for (const [name, cidr] of Object.entries({ m2: '10.244.2.0/24', m3: '10.244.3.0/24' }))
+    await fleet.admin.create(Subnet, { metadata: { name }, spec: { cidr, parent: 'net', machineName: name } })
+  const reportLost = (disconnected: string[]) => {
+    const body = { status: { wireguard: { disconnected } } }
+    return fleet.admin.patch(Subnet, 'm2', { type: 'merge', subresource: 'status', body })
+  }
+  // Only a peer with a recent heartbeat counts, so a stall requires another attempt.
+  const loseSession = async (): Promise<string> => {
+    await reportLost([])
+    await renewLease(fleet.admin, 'm3')
+    await reportLost(['m3'])
+    return run('status', '--since', '1h')
+  }
+  await untilMatches(loseSession, /m2 lost its direct link to m3.*\n.*allow UDP port 51999/, {})
 })
 
 test.run()
