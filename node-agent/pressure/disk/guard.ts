@@ -202,6 +202,7 @@ export class DiskGuard implements Runnable, DiskWriters {
     // A Unit that has finished its work must not be run again by the end of a hold.
     if ('unit' in subject && listPids().length === 0) return
     const isHeld = this.#listHeld().some(({ subjectKey }) => subjectKey === keyOfSubject(subject))
+    if (!isHeld && loss.isTolerable) return
     if (!isHeld) this.#stop(writer, gauge)
     if (isHeld || loss.remainingMs < KILL_WITHIN_MS) for (const pid of listPids()) tryKill(pid)
     gauge.restart()

@@ -33,6 +33,8 @@ export interface Loss {
   readonly remainingMs: number
   /** By location; only those that grew. */
   readonly growth: ReadonlyMap<string, number>
+  /** The disk was short before, and much is left. A database that catches up after a reboot must not be stopped. */
+  readonly isTolerable: boolean
 }
 
 /** The bytes are six segments of PostgreSQL's write-ahead log. */
@@ -40,6 +42,8 @@ const SIGNIFICANT: Readonly<Record<DiskResource, number>> = { disk: 96 * 2 ** 20
 /** A slower writer keeps running, because the user may still act on the warnings. */
 const HORIZON_MS = 1_800_000
 const MIN_WORKLOAD_SHARE = 0.5
+/** The share of the threshold down to which a workload may write if it has not caused the shortage. */
+const LAST_RESERVE_SHARE = 0.5
 const MAX_SAMPLES = 64
 /** How old the latest sample may become while the disk has room. */
 export const SAMPLE_INTERVAL_MS = 600_000
@@ -99,7 +103,10 @@ export function explainLoss(
     const grown = (latest.used.get(key) ?? 0) - (isNew ? 0 : (first?.used.get(key) ?? 0))
     if (grown > 0) growth.set(key, grown)
   }
-  return isExplained(amount, growth.values()) ? { amount, remainingMs, growth } : undefined
+  if (!isExplained(amount, growth.values())) return undefined
+  const wasAlreadyShort = samples.every(({ available }) => available < level.threshold)
+  const isTolerable = wasAlreadyShort && level.available >= LAST_RESERVE_SHARE * level.threshold
+  return { amount, remainingMs, growth, isTolerable }
 }
 
 /** Otherwise, the host itself has written most of it, and stopping a workload would not help. */

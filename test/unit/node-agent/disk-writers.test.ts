@@ -37,7 +37,8 @@ function findWriter(rows: readonly Row[], journalUnit?: string): string | undefi
   }
   const [seconds = 0, available = 0] = rows.at(-1) ?? []
   const loss = explainLoss(levelAt(available), samples, LOCATIONS, seconds * 1_000)
-  const writer = loss && chooseWriter(loss, LOCATIONS, SUSPECTS, journalUnit)
+  if (loss === undefined || loss.isTolerable) return undefined
+  const writer = chooseWriter(loss, LOCATIONS, SUSPECTS, journalUnit)
   return writer && objectOf(writer.subject).metadata.uid
 }
 
@@ -62,6 +63,12 @@ test('a database is not blamed for a file of the host, although it has grown bef
   const imported = series(2, (step) => [60 * step, 9_000 - 7_500 * step, 7_500 * step, 0])
   const afterwards = series(4, (step) => [70 + 10 * step, 500 - 16 * step, 7_500 + 16 * step, 0])
   assert.is(findWriter([...imported, ...afterwards]), undefined)
+})
+
+test('on a disk that was already short, a database may write until half of the threshold is left', () => {
+  const catchUp = (steps: number) => series(steps, (step) => [3 * step, 1_000 - 32 * step, 32 * step, 7_000])
+  assert.is(findWriter(catchUp(16)), undefined)
+  assert.is(findWriter(catchUp(17)), 'db')
 })
 
 test('a writer that takes the little that was left is found', () => {
