@@ -26,6 +26,8 @@ export interface Load {
   readonly rate: number
   /** Pins the workload. */
   readonly host?: string
+  /** Keeps a Unit with its state while the host is off, as a claim keeps a pod. */
+  readonly failover?: 'none'
 }
 
 export interface Row extends Load {
@@ -71,14 +73,15 @@ export function referenceTo({ kind, name }: Load): string {
   return kind === 'pod' ? `deployment/${name}` : `unit/${name}.service`
 }
 
-function unitManifest({ name, resource, rate, host }: Load, address: string): object {
+function unitManifest({ name, resource, rate, host, failover }: Load, address: string): object {
   const content = [
     '[Service]',
     `ExecStart=/usr/bin/perl ${LOAD_PATH} ${resource.name} ${rate} /var/lib/${name}/load-files ${address}`,
     'Restart=always',
     ...(resource.needsVolume ? [`StateDirectory=${name}`] : []),
   ].join('\n')
-  const spec = { content, ...(host && { placement: { machineSelector: { matchLabels: { [HOST_LABEL]: host } } } }) }
+  const placement = host && { machineSelector: { matchLabels: { [HOST_LABEL]: host } } }
+  const spec = { content, placement, failover }
   return { apiVersion: 'flotilla.dev/v1', kind: 'Unit', metadata: { name: `${name}.service` }, spec }
 }
 

@@ -176,7 +176,7 @@ for (const kind of ['pod', 'unit'].filter((each) => isSelected(`power/${each}`))
     const { fleet } = site
     const row = listRows().find(({ title }) => title === `disk/${kind}/fast`)
     assert.ok(row)
-    const load = { ...row, name: `${row.name}-cut` }
+    const load = { ...row, name: `${row.name}-cut`, failover: 'none' } as const
     await waitUntilRedundant(site)
     const { host } = await findPrimary(fleet)
     using monitor = new LoadMonitor()
