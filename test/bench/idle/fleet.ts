@@ -10,11 +10,11 @@ import { findHierarchies, machineCgroupPath } from '../../../bin/lab/cgroups.ts'
 import { type Machine as Host, type Lab, openLab } from '../../../bin/lab/index.ts'
 import { labNames } from '../../../bin/lab/names.ts'
 import { Machine, Service } from '../../../crds/index.ts'
-import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { NETWORK_READY } from '../../../lib/domain/machines/network-isolation.ts'
+import { idleShare, MIN_IDLE_SHARE } from '../../runner/lanes.ts'
 import { type LoopDisk, mountLoopDisk } from '../../support/disks/loop-disk.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { startWeb, type WebDeployment } from '../../support/pods/web-deployment.ts'
@@ -31,7 +31,7 @@ const IMAGE = 'idle:1'
 const KUBECONFIG = '/var/lib/flotilla/kubeconfig'
 const DISK_MIB = 4_096
 const TIMEOUT_MS = 180_000
-/** The hosts share the cores, and those that have joined must keep renewing their leases. */
+/** How many hosts boot, or start a pod, at a time. */
 const CONCURRENCY = 4
 /** Twenty times the default, in cgroup v1 and v2. */
 const SERVER_CPU_WEIGHTS = { 'cpu.shares': 20_480, 'cpu.weight': 2_000 }
@@ -137,9 +137,19 @@ async function installServers(first: Host, others: readonly Host[], flags: strin
 
 async function joinMachines(server: Host, hosts: readonly Host[], flags: string): Promise<void> {
   const url = await runScript(server, `flotilla token create --url --kubeconfig ${KUBECONFIG}`)
-  await forEachConcurrently(hosts, CONCURRENCY, async (host) => {
+  for (const host of hosts) {
+    await waitForIdleCpu()
     await runScript(host, `flotilla join '${url}' ${flags}`)
-  })
+  }
+}
+
+/**
+ * A new machine or pod causes work on every host, and the hosts share the cores. If that work piles up, an agent gets
+ * a hundredth of a core and rightly loses its lease.
+ */
+async function waitForIdleCpu(): Promise<void> {
+  const isIdle = async (): Promise<boolean> => (await idleShare(AbortSignal.timeout(TIMEOUT_MS))) >= MIN_IDLE_SHARE
+  await until(isIdle, { what: 'idle CPU time', timeoutMs: TIMEOUT_MS })
 }
 
 async function connectTo(dataDir: string, server: Host): Promise<ApiClient> {
@@ -161,6 +171,12 @@ async function startPods(admin: ApiClient, machines: readonly string[]): Promise
   await until(async () => (await listUnhealthy(admin)).length === 0, { what: 'all machines', timeoutMs: TIMEOUT_MS })
   const spec = { selector: { app: 'web' }, ports: [{ port: 80 }] }
   await admin.create(Service, { metadata: { name: 'web' }, spec }, { namespace: 'default' })
-  const replicas = machines.length * PODS_PER_MACHINE
-  return startWeb(admin, { replicas, machines, image: IMAGE, command: ['httpd', '-f'], timeoutMs: TIMEOUT_MS })
+  const options = { machines, image: IMAGE, command: ['httpd', '-f'], timeoutMs: TIMEOUT_MS }
+  const web = await startWeb(admin, { ...options, replicas: 0 })
+  const total = machines.length * PODS_PER_MACHINE
+  for (let started = 0; started < total; started += CONCURRENCY) {
+    await waitForIdleCpu()
+    await web.scale(Math.min(started + CONCURRENCY, total))
+  }
+  return web
 }

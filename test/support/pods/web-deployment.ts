@@ -8,6 +8,8 @@ export interface WebDeployment {
   /** The machine's pods that are not terminating. */
   podsOn(machine: string): Promise<Pod[]>
   readyOn(machines: readonly string[]): Promise<number>
+  /** Resolves when this many pods are Ready. */
+  scale(replicas: number): Promise<void>
 }
 
 interface WebOptions {
@@ -40,6 +42,12 @@ export async function startWeb(admin: ApiClient, options: WebOptions): Promise<W
   const podsOn = async (machine: string) => (await staying()).filter(({ spec }) => spec.nodeName === machine)
   const readyOn = async (some: readonly string[]) =>
     (await staying()).filter((one) => some.includes(one.spec.nodeName ?? '') && isReady(one)).length
-  await until(async () => (await readyOn(machines)) === replicas, { what: 'web is Ready', timeoutMs })
-  return { podsOn, readyOn }
+  const waitForReady = (count: number) =>
+    until(async () => (await readyOn(machines)) === count, { what: 'web is Ready', timeoutMs })
+  const scale = async (count: number): Promise<void> => {
+    await admin.patch(Deployment, 'web', { ...IN_DEFAULT, type: 'merge', body: { spec: { replicas: count } } })
+    await waitForReady(count)
+  }
+  await waitForReady(replicas)
+  return { podsOn, readyOn, scale }
 }
