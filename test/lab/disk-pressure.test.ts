@@ -12,6 +12,7 @@ import { runOrThrow } from '../../lib/os/command.ts'
 import { createTenant, type TestUser } from '../support/auth/team.ts'
 import { type BoundKubectl, bindKubectl } from '../support/clients/expect-kubectl.ts'
 import { kubectls } from '../support/clients/kubectl.ts'
+import { holdFault } from '../support/lab/lab-faults.ts'
 import { importBusyboxScript } from '../support/pods/import-busybox.ts'
 import { isReady } from '../support/pods/pod-machine.ts'
 import { flotilla, type Product, startProduct } from '../support/processes/product.ts'
@@ -26,6 +27,10 @@ const step = scenario(test)
 const IMAGE = 'bars/bb:1'
 const SHOP = { namespace: 'shop' }
 const TIMEOUT_MS = 60_000
+/** The default threshold of the disk that holds Docker's images, as a share of its capacity. */
+const THRESHOLD_SHARE = 0.15
+/** The agent samples a disk that is short every 10 s. */
+const SAMPLED_WITHIN_MS = 12_000
 const STAY = 'trap "exit 0" TERM; sleep 9999 & wait'
 
 let dataDir: string
@@ -205,6 +210,20 @@ step("under pressure, the database's replacement starts on its data, and the wri
   await waitForPod('db', isReady)
   await waitForPod('uploads', findHold)
   bystanders = await listBystanders()
+})
+
+step('on a disk that was already short, the database may write a burst of its log', async () => {
+  const { blocks, bavail, bsize } = await statfs(dataDir)
+  const threshold = THRESHOLD_SHARE * blocks * bsize
+  const inDatabase = (script: string) => kubectl('exec', 'deployment/db', '--', 'sh', '-c', script)
+  // The burst starts just below the threshold, and ends just above half of it.
+  const freedBytes = Math.max(0, Math.round(0.95 * threshold - bavail * bsize))
+  await inDatabase(`truncate -s $(($(stat -c %s /data/base) - ${freedBytes})) /data/base`)
+  await holdFault(SAMPLED_WITHIN_MS)
+  await inDatabase(`fallocate -l ${Math.round(0.4 * threshold)} /data/burst`)
+  await holdFault(SAMPLED_WITHIN_MS)
+  assert.equal(await listBystanders(), bystanders)
+  await inDatabase('rm /data/burst')
 })
 
 step('the tenant frees space with the commands in the message, and the writer starts again', async () => {
