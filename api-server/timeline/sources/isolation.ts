@@ -50,9 +50,10 @@ function findBrokenLinks({ status }: Readonly<Machine>, machine: Readonly<Machin
 
 /** WireGuard relays around such a link within seconds, so that no probe fails for long enough to report it. */
 export function createSessionDetector(registry: Registry): Detector<Subnet> {
+  const findSubnet = (name = ''): Subnet | undefined =>
+    read<Subnet>(registry, { kind: Subnet, namespace: undefined, name })
   const findRunningHolder = (subnetName: string): string[] => {
-    const name =
-      read<Subnet>(registry, { kind: Subnet, namespace: undefined, name: subnetName })?.spec.machineName ?? ''
+    const name = findSubnet(subnetName)?.spec.machineName ?? ''
     const lease = registry.find({ kind: Lease, namespace: MACHINE_LEASES, name })
     const arrival = lease && registry.feed.heartbeats.findArrival(lease)
     return arrival?.isObserved && Date.now() - arrival.atMs < RECENT_HEARTBEAT_MS ? [name] : []
@@ -69,7 +70,7 @@ export function createSessionDetector(registry: Registry): Detector<Subnet> {
       const peers = added.flatMap(findRunningHolder)
       if (peers.length === 0) return []
       const summary = `lost its direct link to ${peers.join(', ')}`
-      const root = read<Subnet>(registry, { kind: Subnet, namespace: undefined, name: spec.parent ?? '' })
+      const root = findSubnet(spec.parent)
       const port = tunnelPort({ ...(root && activeBackend(root)), type: 'wireguard' })
       const cause = `WireGuard packets are dropped in at least one direction; the path must allow UDP port ${port}`
       return [{ type: 'Failover', object: toRef(machine), reason: 'DirectLinkLost', summary, cause }]
