@@ -27,7 +27,7 @@ const LANES = availableParallelism() + 1
 
 export const GROUPS: Readonly<Record<GroupName, Group>> = {
   unit: { name: 'unit', lanes: LANES, spareLanes: 0, filesPerWorker: 200, deadlineMs: 30_000 },
-  integration: { name: 'integration', lanes: LANES, spareLanes: 5, filesPerWorker: 20, deadlineMs: 60_000 },
+  integration: { name: 'integration', lanes: LANES, spareLanes: 5, filesPerWorker: 60, deadlineMs: 60_000 },
   lab: { name: 'lab', lanes: 2, spareLanes: 6, filesPerWorker: 1, deadlineMs: 120_000 },
   faults: { name: 'faults', lanes: 1, spareLanes: 0, filesPerWorker: 1, deadlineMs: 600_000 },
   vm: { name: 'vm', lanes: 1, spareLanes: 0, filesPerWorker: 1, deadlineMs: 1_800_000 },
