@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { resolve } from 'node:path'
-import { idleShare, MIN_IDLE_SHARE } from '../runner/lanes.ts'
+import { hasIdleCpu } from '../runner/lanes.ts'
 import { parseClosingLine } from '../runner/report.ts'
 import { embeddedNode } from '../support/requirements.ts'
 import { changedInputs, createFingerprinter, readFiles } from './fingerprint.ts'
@@ -78,11 +78,6 @@ async function runStep(state: StepState, { root, store, signal }: RunOptions): P
   const result = { runId, fingerprint, commit, hasPassed, durationMs, ...totals }
   store.record(step, result)
   console.log(describeResult(step, result, store))
-}
-
-async function hasIdleCpu(signal: AbortSignal): Promise<boolean> {
-  const share = await idleShare(signal).catch(() => 0) // aborted
-  return share >= MIN_IDLE_SHARE
 }
 
 /** A step that is interrupted or cannot be recorded stays pending. */

@@ -10,24 +10,25 @@ export interface Lanes {
 
 const SAMPLE_MS = 1_000
 /** Fraction of CPU time that must be idle for another job to start. */
-export const MIN_IDLE_SHARE = 0.15
+const MIN_IDLE_SHARE = 0.15
 
 const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0)
 
-/** Samples the fraction of CPU time that is idle. Rejects if the signal aborts. */
-export async function idleShare(signal: AbortSignal): Promise<number> {
+/** Samples whether the CPUs have enough idle time for more work. False if the signal aborts. */
+export async function hasIdleCpu(signal?: AbortSignal): Promise<boolean> {
   const startMs = performance.now()
   const before = idleMs()
-  await delay(SAMPLE_MS, undefined, { signal })
-  return (idleMs() - before) / (performance.now() - startMs) / cpus().length
+  const isComplete = await delay(SAMPLE_MS, true, { signal }).catch(() => false)
+  const idleShare = (idleMs() - before) / (performance.now() - startMs) / cpus().length
+  return isComplete && idleShare >= MIN_IDLE_SHARE
 }
 
-/** Runs all jobs, starting them in order. `room` samples the idle fraction of the CPUs. */
+/** Runs all jobs, starting them in order. */
 export async function runInLanes<T>(
   { lanes, spareLanes }: Lanes,
   jobs: readonly T[],
   run: (job: T) => Promise<void>,
-  room = idleShare,
+  hasRoom = hasIdleCpu,
 ): Promise<void> {
   const queue = [...jobs]
   const allStarted = new AbortController()
@@ -42,8 +43,7 @@ export async function runInLanes<T>(
   const beside = new Set<Promise<void>>()
   const fill = async () => {
     while (queue.length > 0) {
-      const share = await room(allStarted.signal).catch(() => 0) // aborted: all jobs have started
-      if (share < MIN_IDLE_SHARE || beside.size === spareLanes) continue
+      if (!(await hasRoom(allStarted.signal)) || beside.size === spareLanes) continue
       const job = next()
       if (job === undefined) break
       const running = run(job).finally(() => beside.delete(running))

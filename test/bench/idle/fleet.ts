@@ -14,7 +14,7 @@ import { limiter } from '../../../lib/async/limiter.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { NETWORK_READY } from '../../../lib/domain/machines/network-isolation.ts'
-import { idleShare, MIN_IDLE_SHARE } from '../../runner/lanes.ts'
+import { hasIdleCpu } from '../../runner/lanes.ts'
 import { type LoopDisk, mountLoopDisk } from '../../support/disks/loop-disk.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { startWeb, type WebDeployment } from '../../support/pods/web-deployment.ts'
@@ -148,8 +148,7 @@ async function joinMachines(server: Host, hosts: readonly Host[], flags: string)
  * a hundredth of a core and rightly loses its lease.
  */
 async function waitForIdleCpu(): Promise<void> {
-  const isIdle = async (): Promise<boolean> => (await idleShare(AbortSignal.timeout(TIMEOUT_MS))) >= MIN_IDLE_SHARE
-  await until(isIdle, { what: 'idle CPU time', timeoutMs: TIMEOUT_MS })
+  await until(hasIdleCpu, { what: 'idle CPU time', timeoutMs: TIMEOUT_MS })
 }
 
 async function connectTo(dataDir: string, server: Host): Promise<ApiClient> {
