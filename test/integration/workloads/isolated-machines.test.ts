@@ -1,4 +1,3 @@
-// deadline: 90 s
 /** A machine that its peers cannot reach loses its traffic and its stateless workloads, until it is declared repaired. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
