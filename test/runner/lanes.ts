@@ -14,21 +14,26 @@ const MIN_IDLE_SHARE = 0.15
 
 const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0)
 
-/** Samples whether the CPUs have enough idle time for more work. False if the signal aborts. */
-export async function hasIdleCpu(signal?: AbortSignal): Promise<boolean> {
+/** Samples the fraction of CPU time that is idle. Rejects if the signal aborts. */
+async function idleShare(signal?: AbortSignal): Promise<number> {
   const startMs = performance.now()
   const before = idleMs()
-  const isComplete = await delay(SAMPLE_MS, true, { signal }).catch(() => false)
-  const idleShare = (idleMs() - before) / (performance.now() - startMs) / cpus().length
-  return isComplete && idleShare >= MIN_IDLE_SHARE
+  await delay(SAMPLE_MS, undefined, { signal })
+  return (idleMs() - before) / (performance.now() - startMs) / cpus().length
 }
 
-/** Runs all jobs, starting them in order. */
+/** Whether the CPUs have enough idle time for more work. False if the signal aborts. */
+export async function hasIdleCpu(signal?: AbortSignal, sample = idleShare): Promise<boolean> {
+  const share = await sample(signal).catch(() => 0) // aborted
+  return share >= MIN_IDLE_SHARE
+}
+
+/** Runs all jobs, starting them in order. `room` samples the idle fraction of the CPUs. */
 export async function runInLanes<T>(
   { lanes, spareLanes }: Lanes,
   jobs: readonly T[],
   run: (job: T) => Promise<void>,
-  hasRoom = hasIdleCpu,
+  room = idleShare,
 ): Promise<void> {
   const queue = [...jobs]
   const allStarted = new AbortController()
@@ -43,7 +48,7 @@ export async function runInLanes<T>(
   const beside = new Set<Promise<void>>()
   const fill = async () => {
     while (queue.length > 0) {
-      if (!(await hasRoom(allStarted.signal)) || beside.size === spareLanes) continue
+      if (!(await hasIdleCpu(allStarted.signal, room)) || beside.size === spareLanes) continue
       const job = next()
       if (job === undefined) break
       const running = run(job).finally(() => beside.delete(running))

@@ -5,8 +5,8 @@ import { runInLanes } from '../../runner/lanes.ts'
 
 const JOBS = Array.from({ length: 12 }, (_, at) => at + 1)
 
-/** Runs the jobs on CPUs that stay idle or busy, and returns their start order and peak concurrency. */
-async function runWith(isIdle: boolean, spareLanes: number) {
+/** Runs the jobs with a fixed idle CPU fraction, and returns their start order and peak concurrency. */
+async function runWith(idleShare: number, spareLanes: number) {
   const started: number[] = []
   let [running, most] = [0, 0]
   const job = async (one: number) => {
@@ -15,19 +15,19 @@ async function runWith(isIdle: boolean, spareLanes: number) {
     for (let turns = 0; turns < 20; turns++) await turn()
     running--
   }
-  await runInLanes({ lanes: 2, spareLanes }, JOBS, job, () => turn(isIdle))
+  await runInLanes({ lanes: 2, spareLanes }, JOBS, job, () => turn(idleShare))
   return { started, most, running }
 }
 
 const test = suite('lanes of test files')
 
 test('the runner starts at most one job per lane while the CPUs are busy', async () => {
-  assert.equal(await runWith(false, 2), { started: JOBS, most: 2, running: 0 })
+  assert.equal(await runWith(0.1, 2), { started: JOBS, most: 2, running: 0 })
 })
 
 test('the runner also uses the spare lanes while the CPUs are idle, but no more', async () => {
-  assert.equal(await runWith(true, 2), { started: JOBS, most: 4, running: 0 })
-  assert.equal(await runWith(true, 0), { started: JOBS, most: 2, running: 0 })
+  assert.equal(await runWith(0.9, 2), { started: JOBS, most: 4, running: 0 })
+  assert.equal(await runWith(0.9, 0), { started: JOBS, most: 2, running: 0 })
 })
 
 test('an empty job list completes immediately', async () => {
