@@ -22,6 +22,11 @@ interface Container {
 const KILLED_EXIT_CODE = 137
 /** The kernel's limit for one record of /dev/kmsg. */
 const MAX_RECORD_BYTES = 8_192
+const MAX_OVERRUNS = 10
+/** The priority, the sequence number, the time, a flag, optional fields, and the text. */
+const RECORD = /^\d+,\d+,\d+,([^,;])[^;]*;(.*)/
+const CONTINUATION_FLAG = 'c'
+const OOM_MESSAGE_START = /^(oom-kill:|Tasks in )/
 
 /** Does nothing on cgroup v1. `root` is the root of the file system. */
 export function enforceOomGroup({ id, pid, labels }: Container, root = '/'): void {
@@ -46,14 +51,21 @@ export function enforceOomGroup({ id, pid, labels }: Container, root = '/'): voi
  * has those too.
  */
 export function isOomKillLogged({ id, exitCode }: { readonly id: string; readonly exitCode: number }): boolean {
-  if (exitCode !== KILLED_EXIT_CODE) return false
-  for (const record of readKernelLog()) if (isOomKillRecord(record, id)) return true
-  return false
+  return exitCode === KILLED_EXIT_CODE && hasOomKill(readKernelLog(), id)
 }
 
-export function isOomKillRecord(record: string, id: string): boolean {
-  const [, cgroup] = /(?:task_memcg=|Tasks in )([^,\s]*)/.exec(record) ?? []
-  return cgroup?.split('/').at(-1)?.includes(id) ?? false
+/** The kernel prints the message in pieces, which become separate records if another message comes between them. */
+export function hasOomKill(records: Iterable<string>, id: string): boolean {
+  let message = ''
+  for (const record of records) {
+    const [, flag, text = ''] = RECORD.exec(record) ?? []
+    if (OOM_MESSAGE_START.test(text)) message = text
+    else if (flag === CONTINUATION_FLAG) message += text
+    else continue
+    const [, cgroup] = /(?:task_memcg=|Tasks in )([^,\s]*)/.exec(message) ?? []
+    if (cgroup?.split('/').at(-1)?.includes(id)) return true
+  }
+  return false
 }
 
 function* readKernelLog(): Iterable<string> {
@@ -61,11 +73,22 @@ function* readKernelLog(): Iterable<string> {
   let fd: number | undefined
   try {
     fd = openSync('/dev/kmsg', constants.O_RDONLY | constants.O_NONBLOCK)
-    for (let size = readSync(fd, buffer); size > 0; size = readSync(fd, buffer))
+    for (let size = readRecord(fd, buffer); size > 0; size = readRecord(fd, buffer))
       yield buffer.toString('latin1', 0, size)
   } catch {
     // EAGAIN marks the end of the log. A machine that is itself a container may have no access to it.
   } finally {
     if (fd !== undefined) closeSync(fd)
+  }
+}
+
+/** EPIPE means that a new message has overwritten the next record. The kernel then goes on with the oldest one left. */
+function readRecord(fd: number, buffer: Buffer): number {
+  for (let overruns = 0; ; overruns++) {
+    try {
+      return readSync(fd, buffer)
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EPIPE' || overruns === MAX_OVERRUNS) throw error
+    }
   }
 }

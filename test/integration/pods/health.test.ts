@@ -1,4 +1,5 @@
 /** Probes and hooks of real containers, as a user sees them. */
+import { execSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -225,7 +226,10 @@ test('only the container that exceeds its memory limit is killed', async () => {
   const { status } = await machine.waitForPod('greedy', (pod) => pod.status?.phase === 'Failed')
   assert.is(status?.containerStatuses?.[0]?.state?.terminated?.reason, 'OOMKilled')
   const id = status?.containerStatuses?.[0]?.containerID?.replace('docker://', '') ?? ''
-  assert.ok(isOomKillLogged({ id, exitCode: 137 }), 'the kernel log has it too, in case Docker misses it')
+  if (!isOomKillLogged({ id, exitCode: 137 })) {
+    const kernelLog = execSync('dmesg | grep -i -A 2 oom | tail -n 40', { encoding: 'utf8' })
+    assert.unreachable(`the kill of ${id} must be in the kernel log, in case Docker misses it:\n${kernelLog}`)
+  }
   assert.not.ok(isOomKillLogged({ id: 'f'.repeat(64), exitCode: 137 }))
 })
 

@@ -7,7 +7,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { OOM_GROUP_LABEL } from '../../../../crds/keys/containers.ts'
 import { imageDirectory } from '../../../../node-agent/pods/docker-directories.ts'
-import { enforceOomGroup, isOomKillRecord } from '../../../../node-agent/pods/oom.ts'
+import { enforceOomGroup, hasOomKill } from '../../../../node-agent/pods/oom.ts'
 import { createRuntimeDefaults, openFileLimit } from '../../../../node-agent/pods/sandbox/runtime-defaults.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
@@ -60,9 +60,19 @@ test('the cgroup of an OOM-killed process is read from the kernel log', () => {
     killed('/docker/other'),
   ]
   assert.equal(
-    records.map((record) => isOomKillRecord(record, ID)),
+    records.map((record) => hasOomKill([record], ID)),
     [true, true, true, false, false],
   )
+})
+
+test('an OOM kill is found although another message has split its line', () => {
+  const split = (cgroup: string) => [
+    `6,1,2,-;oom-kill:constraint=CONSTRAINT_MEMCG,oom_memcg=${SCOPE},task_memcg=\n`,
+    '6,2,3,-;veth0: entered promiscuous mode\n',
+    `4,3,4,c;${cgroup},task=tail\n`,
+  ]
+  assert.ok(hasOomKill(split(SCOPE), ID))
+  assert.not.ok(hasOomKill(split('/docker/other'), ID))
 })
 
 test('the open-file limit is 1048576, or the most that the runtime can grant', () => {
