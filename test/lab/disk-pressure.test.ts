@@ -212,18 +212,23 @@ step("under pressure, the database's replacement starts on its data, and the wri
   bystanders = await listBystanders()
 })
 
-step('on a disk that was already short, the database may write a burst of its log', async () => {
-  const { blocks, bavail, bsize } = await statfs(dataDir)
-  const threshold = THRESHOLD_SHARE * blocks * bsize
-  const inDatabase = (script: string) => kubectl('exec', 'deployment/db', '--', 'sh', '-c', script)
-  // The burst starts just below the threshold, and ends just above half of it.
-  const freedBytes = Math.max(0, Math.round(0.95 * threshold - bavail * bsize))
-  await inDatabase(`truncate -s $(($(stat -c %s /data/base) - ${freedBytes})) /data/base`)
+const inDatabase = (script: string) => kubectl('exec', 'deployment/db', '--', 'sh', '-c', script)
+
+/** The burst starts just below the threshold, and ends just above half of it. */
+async function expectToleratedBurst(threshold: number): Promise<void> {
   await holdFault(SAMPLED_WITHIN_MS)
   await inDatabase(`fallocate -l ${Math.round(0.4 * threshold)} /data/burst`)
   await holdFault(SAMPLED_WITHIN_MS)
   assert.equal(await listBystanders(), bystanders)
   await inDatabase('rm /data/burst')
+}
+
+step('on a disk that was already short, the database may write a burst of its log', async () => {
+  const { blocks, bavail, bsize } = await statfs(dataDir)
+  const threshold = THRESHOLD_SHARE * blocks * bsize
+  const freedBytes = Math.max(0, Math.round(0.95 * threshold - bavail * bsize))
+  await inDatabase(`truncate -s $(($(stat -c %s /data/base) - ${freedBytes})) /data/base`)
+  await expectToleratedBurst(threshold)
 })
 
 step('the tenant frees space with the commands in the message, and the writer starts again', async () => {
@@ -329,6 +334,15 @@ step('when a file of the host fills the disk, nothing is stopped', async () => {
   await waitForPressure('True')
   await onMachine('sleep 25; rm /var/download')
   assert.equal(await listBystanders(), bystanders)
+})
+
+step('the database may write a burst right after a file of the host has made the disk short', async () => {
+  await waitForPressure('False')
+  const { blocks, bavail, bsize } = await statfs(dataDir)
+  const threshold = THRESHOLD_SHARE * blocks * bsize
+  await onMachine(`fallocate -l ${Math.round(bavail * bsize - 0.95 * threshold)} /var/download`)
+  await expectToleratedBurst(threshold)
+  await onMachine('rm /var/download')
 })
 
 test.run()

@@ -104,7 +104,7 @@ export function explainLoss(
     if (grown > 0) growth.set(key, grown)
   }
   if (!isExplained(amount, growth.values())) return undefined
-  const wasAlreadyShort = samples.every(({ available }) => available < level.threshold)
+  const wasAlreadyShort = baseline.available < level.threshold
   const isTolerable = wasAlreadyShort && level.available >= LAST_RESERVE_SHARE * level.threshold
   return { amount, remainingMs, growth, isTolerable }
 }

@@ -29,17 +29,18 @@ const LOCATIONS = [
 /** The time in seconds, and then MiB: available, used by `db`, by `app` and by the journal. */
 type Row = readonly [number, number, number, number, number?]
 
+/** Judges each sample as the agent does, and returns the first writer. */
 function findWriter(rows: readonly Row[], journalUnit?: string): string | undefined {
   let samples: Sample[] = []
   for (const [seconds, available, db, app, journal = 0] of rows) {
     const used = new Map(Object.entries({ db: db * MIB, app: app * MIB, journal: journal * MIB }))
     samples = addSample(samples, { atMs: seconds * 1_000, available: available * MIB, used }, levelAt(available))
+    const loss = explainLoss(levelAt(available), samples, LOCATIONS, seconds * 1_000)
+    if (loss === undefined || loss.isTolerable) continue
+    const writer = chooseWriter(loss, LOCATIONS, SUSPECTS, journalUnit)
+    if (writer) return objectOf(writer.subject).metadata.uid
   }
-  const [seconds = 0, available = 0] = rows.at(-1) ?? []
-  const loss = explainLoss(levelAt(available), samples, LOCATIONS, seconds * 1_000)
-  if (loss === undefined || loss.isTolerable) return undefined
-  const writer = chooseWriter(loss, LOCATIONS, SUSPECTS, journalUnit)
-  return writer && objectOf(writer.subject).metadata.uid
+  return undefined
 }
 
 function series(count: number, row: (step: number) => Row): Row[] {
@@ -69,6 +70,13 @@ test('on a disk that was already short, a database may write until half of the t
   const catchUp = (steps: number) => series(steps, (step) => [3 * step, 1_000 - 32 * step, 32 * step, 7_000])
   assert.is(findWriter(catchUp(16)), undefined)
   assert.is(findWriter(catchUp(17)), 'db')
+})
+
+test('a database may also write a burst right after a file of the host has made the disk short', () => {
+  const withRoom: Row = [0, 9_000, 0, 0]
+  const burst = (steps: number) => series(steps, (step) => [60 + 3 * step, 1_000 - 32 * step, 32 * step, 0])
+  assert.is(findWriter([withRoom, ...burst(16)]), undefined)
+  assert.is(findWriter([withRoom, ...burst(17)]), 'db')
 })
 
 test('a writer that takes the little that was left is found', () => {
