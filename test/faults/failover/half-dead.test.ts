@@ -30,8 +30,31 @@ test.before(async () => {
 })
 test.after(async () => await site?.[Symbol.asyncDispose]())
 
+/** uvu prints errors only at the end, when later rows have changed the fleet, or have all waited for it in vain. */
+async function printFailure(title: string, error: unknown): Promise<void> {
+  console.error(new Date().toISOString(), title, error)
+  const commands = [
+    'status',
+    'status --since 10m',
+    `get pods -n ${NAMESPACE} -o wide`,
+    ...HOSTS.map((_, index) => `logs pod/pg-${index} -n ${NAMESPACE} --tail 80`),
+  ]
+  for (const command of commands) {
+    const { output } = await site.fleet.shell(`flotilla ${command}`)
+    console.error(`$ flotilla ${command}\n${output}`)
+  }
+}
+
 function row(title: string, run: () => Promise<void>): void {
-  if (isSelected(title)) test(title, run)
+  if (!isSelected(title)) return
+  test(title, async () => {
+    try {
+      await run()
+    } catch (error) {
+      await printFailure(title, error)
+      throw error
+    }
+  })
 }
 
 for (const fault of PARTIAL_FAULTS)
