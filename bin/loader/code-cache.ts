@@ -9,7 +9,7 @@ import { type ModuleFile, type ModuleId, readRange } from './module-file.ts'
 
 const WORD_BYTES = 4
 
-/** Returns undefined if the module's entry is damaged, or belongs to another source. */
+/** Returns undefined if the module's entry is empty or damaged, or belongs to another source. */
 export type CodeCache = (id: ModuleId, source: Buffer) => Buffer | undefined
 
 /** Undefined if this version of Node.js has no readable cache. */
@@ -37,7 +37,10 @@ export function openCodeCache(modules: ModuleFile): CodeCache | undefined {
 /** Compiles every function, without running any. The cache is valid only with the V8 flags of this process. */
 export function writeCodeCache(modules: ModuleFile): void {
   const { setFlagsFromString } = process.getBuiltinModule('v8')
+  const daemonOnly = new Set(modules.daemonOnly)
   const entries = modules.paths.map((filename, id) => {
+    // A daemon compiles its modules from source.
+    if (daemonOnly.has(id)) return Buffer.alloc(0)
     const source = modules.readSource(id)
     setFlagsFromString('--no-lazy')
     const script = new Script(source.toString(), { filename })

@@ -14,9 +14,11 @@ interface ModuleIndex {
   readonly compressedOffsets: readonly number[]
   /** All that each module of a daemon may load. */
   readonly reachable: Readonly<Record<ModuleId, readonly ModuleId[]>>
+  /** Those that no command loads, except by starting a daemon. */
+  readonly daemonOnly: readonly ModuleId[]
 }
 
-export interface ModuleFile extends Pick<ModuleIndex, 'paths' | 'reachable'> {
+export interface ModuleFile extends Pick<ModuleIndex, 'paths' | 'reachable' | 'daemonOnly'> {
   readonly path: string
   readSource(id: ModuleId): Buffer
   /** In the raw deflate format. */
@@ -49,6 +51,7 @@ export function openModuleFile(directory: string): ModuleFile {
     path,
     paths: index.paths,
     reachable: index.reachable,
+    daemonOnly: index.daemonOnly,
     readSource: (id) => readPart(index.sourceOffsets, id),
     readCompressed: (id) => Buffer.from(readPart(index.compressedOffsets, id).toString('latin1'), 'base64'),
   }

@@ -91,8 +91,8 @@ fill_lib_directory() {
   [[ $arch == "$(dpkg --print-architecture)" ]] || strip=$(sed 's/arm/aarch/; s/amd/x86_/' <<<"$arch")-linux-gnu-strip
   if command -v "$strip" >/dev/null; then
     "$strip" "$lib/node" "$lib"/prebuilds/*/*.node
-    # libstdc++ is mostly debug information.
-    find "$lib" -name 'libstdc++.so*' -exec "$strip" {} +
+    # The libraries that some builds of Node.js come with.
+    find "$lib" -name 'lib*.so*' -exec "$strip" {} +
   else
     echo "warning: $strip (binutils) is not installed, so the packages are larger" >&2
   fi

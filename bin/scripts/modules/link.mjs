@@ -127,10 +127,14 @@ function rewriteAll(modules) {
   return [...modules.values()].map((module) => written.get(module).text)
 }
 
-function findReachable(modules, path) {
+/** Does not follow the imports of the modules in `boundary`. */
+function findReachable(modules, path, boundary = []) {
   const all = [...modules.values()]
   const reachable = new Set([modules.get(path).id])
-  for (const id of reachable) for (const dependency of all[id].dependencies) reachable.add(dependency)
+  for (const id of reachable) {
+    if (boundary.includes(all[id].path)) continue
+    for (const dependency of all[id].dependencies) reachable.add(dependency)
+  }
   return [...reachable]
 }
 
@@ -144,10 +148,13 @@ function formatFile(modules) {
   const sources = rewriteAll(modules)
   const reachable = Object.fromEntries(DAEMONS.map((path) => [modules.get(path).id, findReachable(modules, path)]))
   const retained = new Set(Object.values(reachable).flat())
+  const ofCommands = new Set(findReachable(modules, ENTRY_POINT, DAEMONS))
+  const daemonOnly = [...retained].filter((id) => !ofCommands.has(id))
   const compressed = sources.map((source, id) => (retained.has(id) ? deflateRawSync(source).toString('base64') : ''))
   const sourceOffsets = listOffsets(sources, 0)
   const compressedOffsets = listOffsets(compressed, sourceOffsets.at(-1) + '//'.length)
-  const index = `${JSON.stringify({ paths: [...modules.keys()], sourceOffsets, compressedOffsets, reachable })}\n`
+  const paths = [...modules.keys()]
+  const index = `${JSON.stringify({ paths, sourceOffsets, compressedOffsets, reachable, daemonOnly })}\n`
   const length = String(Buffer.byteLength(index)).padStart(INDEX_LENGTH_DIGITS, '0')
   return `//${length}${index}${sources.join('')}//${compressed.join('')}\n`
 }

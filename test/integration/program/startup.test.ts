@@ -7,6 +7,7 @@ import { pipeline } from 'node:stream'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
+import { openModuleFile } from '../../../bin/loader/module-file.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { createLauncher } from '../../support/builds/launcher.ts'
 import { type Finished, runProcess } from '../../support/processes/process.ts'
@@ -38,6 +39,18 @@ test('every command starts from the code cache', async () => {
     assert.match(stdout, new RegExp(`^Usage: flotilla \\S*${verb}`))
     assert.is(stderr, '')
   }
+})
+
+test('the code cache omits the modules of daemons, and none that a command loads', async () => {
+  const { paths, daemonOnly } = openModuleFile(dirname(BUNDLE))
+  const omitted = new Set(daemonOnly.map((id) => paths[id]))
+  assert.ok(omitted.has('packages/jsonpatch.js'))
+  const { program, env, read } = createRecorder()
+  await run([...program, ...GET], env)
+  assert.equal(
+    read().modules.filter((path) => omitted.has(path)),
+    [],
+  )
 })
 
 test('completion and help know all commands', async () => {
