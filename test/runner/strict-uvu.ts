@@ -1,6 +1,6 @@
 /**
- * Replaces uvu in the test bundles, and reports what uvu ignores: the error of a `before` or `after.each` hook with that
- * of the current test, and tests that never run because no `.run()` follows their declaration.
+ * Replaces uvu in the test bundles. It prints each error when it occurs, because uvu omits those of hooks, and prints
+ * the others only if the suite finishes. It also reports tests that never run because no `.run()` follows them.
  */
 import * as uvu from 'uvu'
 
@@ -20,35 +20,26 @@ process.on('beforeExit', () => {
   if (titles.length > 0) process.exitCode = 1
 })
 
+function printingErrors<T>(handler: uvu.Callback<T>, kind: string): uvu.Callback<T> {
+  return async (state) => {
+    try {
+      await handler(state)
+    } catch (error) {
+      console.error(`\n${new Date().toISOString()} the ${kind} "${state.__test__ || state.__suite__}" failed:`, error)
+      throw error
+    }
+  }
+}
+
 export function suite<T>(name = '', context?: T): uvu.Test<T> {
   const real = uvu.suite<T>(name, context)
-  let testError: unknown
-  const remembering =
-    (handler: uvu.Callback<T>): uvu.Callback<T> =>
-    async (state) => {
-      testError = undefined
-      try {
-        await handler(state)
-      } catch (error) {
-        testError = error
-        throw error
-      }
-    }
   const printing = (kind: string, register: (hook: uvu.Callback<T>) => void) => (hook: uvu.Callback<T>) =>
-    register(async (state) => {
-      try {
-        await hook(state)
-      } catch (error) {
-        if (testError !== undefined) console.error(`\n"${state.__test__}" failed:`, testError)
-        console.error(`\nthe ${kind} hook of "${state.__test__ || name}" failed:`, error)
-        throw error
-      }
-    })
+    register(printingErrors(hook, `${kind} hook of`))
   const unscheduled: string[] = []
   unscheduledBySuite.push(unscheduled)
   const declareTest = (title: string, handler: uvu.Callback<T>): void => {
     unscheduled.push(title)
-    real(title, remembering(handler))
+    real(title, printingErrors(handler, 'test'))
   }
   return Object.assign(declareTest, real, {
     run: (): void => {

@@ -30,9 +30,8 @@ test.before(async () => {
 })
 test.after(async () => await site?.[Symbol.asyncDispose]())
 
-/** uvu prints errors only at the end, when later rows have changed the fleet, or have all waited for it in vain. */
-async function printFailure(title: string, error: unknown): Promise<void> {
-  console.error(new Date().toISOString(), title, error)
+/** Preserves the state of a failed row, which later rows change. */
+async function printSiteState(): Promise<void> {
   const commands = [
     'status',
     'status --since 10m',
@@ -51,7 +50,7 @@ function row(title: string, run: () => Promise<void>): void {
     try {
       await run()
     } catch (error) {
-      await printFailure(title, error)
+      await printSiteState().catch(console.error)
       throw error
     }
   })

@@ -70,6 +70,13 @@ two.run()`
   assert.equal([run.lastLine, run.code], ['0 passed, 2 failed', 1])
 })
 
+test('the error of a test is shown even if the file does not finish', async () => {
+  const source = BAD.replace('test.run()', "test('exits', () => process.exit(1))\ntest.run()")
+  const run = await runIn(repositoryOf({ 'test/unit/unfinished.test.ts': source }), ['unit'])
+  assert.match(run.stdout, 'the test "bad" failed: Error: as planned')
+  assert.is(run.code, 1)
+})
+
 test('stdout and stderr are shown in the order in which they were written', async () => {
   const source = `for (let line = 0; line < 40; line++) console[line % 2 ? 'error' : 'log']('line', line)\n${BAD}`
   const run = await runIn(repositoryOf({ 'test/unit/order.test.ts': source }), ['unit'])
