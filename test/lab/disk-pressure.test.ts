@@ -214,8 +214,14 @@ step("under pressure, the database's replacement starts on its data, and the wri
 
 const inDatabase = (script: string) => kubectl('exec', 'deployment/db', '--', 'sh', '-c', script)
 
-/** The burst starts just below the threshold, and ends just above half of it. */
-async function expectToleratedBurst(threshold: number): Promise<void> {
+/**
+ * The burst starts just below the threshold, and ends just above half of it. `prepare` gets the number of bytes that
+ * must be used to reach that start, which is negative on a disk that is already fuller.
+ */
+async function expectToleratedBurst(prepare: (surplusBytes: number) => Promise<unknown>): Promise<void> {
+  const { blocks, bavail, bsize } = await statfs(dataDir)
+  const threshold = THRESHOLD_SHARE * blocks * bsize
+  await prepare(Math.round(bavail * bsize - 0.95 * threshold))
   await holdFault(SAMPLED_WITHIN_MS)
   await inDatabase(`fallocate -l ${Math.round(0.4 * threshold)} /data/burst`)
   await holdFault(SAMPLED_WITHIN_MS)
@@ -224,11 +230,10 @@ async function expectToleratedBurst(threshold: number): Promise<void> {
 }
 
 step('on a disk that was already short, the database may write a burst of its log', async () => {
-  const { blocks, bavail, bsize } = await statfs(dataDir)
-  const threshold = THRESHOLD_SHARE * blocks * bsize
-  const freedBytes = Math.max(0, Math.round(0.95 * threshold - bavail * bsize))
-  await inDatabase(`truncate -s $(($(stat -c %s /data/base) - ${freedBytes})) /data/base`)
-  await expectToleratedBurst(threshold)
+  await expectToleratedBurst((surplusBytes) => {
+    const freedBytes = Math.max(0, -surplusBytes)
+    return inDatabase(`truncate -s $(($(stat -c %s /data/base) - ${freedBytes})) /data/base`)
+  })
 })
 
 step('the tenant frees space with the commands in the message, and the writer starts again', async () => {
@@ -338,10 +343,7 @@ step('when a file of the host fills the disk, nothing is stopped', async () => {
 
 step('the database may write a burst right after a file of the host has made the disk short', async () => {
   await waitForPressure('False')
-  const { blocks, bavail, bsize } = await statfs(dataDir)
-  const threshold = THRESHOLD_SHARE * blocks * bsize
-  await onMachine(`fallocate -l ${Math.round(bavail * bsize - 0.95 * threshold)} /var/download`)
-  await expectToleratedBurst(threshold)
+  await expectToleratedBurst((surplusBytes) => onMachine(`fallocate -l ${surplusBytes} /var/download`))
   await onMachine('rm /var/download')
 })
 

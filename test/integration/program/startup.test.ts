@@ -7,18 +7,20 @@ import { pipeline } from 'node:stream'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
+import { openCodeCache } from '../../../bin/loader/code-cache.ts'
 import { openModuleFile } from '../../../bin/loader/module-file.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { createLauncher } from '../../support/builds/launcher.ts'
 import { type Finished, runProcess } from '../../support/processes/process.ts'
 import { BUNDLE } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { createRecorder } from './daemons.ts'
+import { createRecorder, type Usage } from './daemons.ts'
 
 const test = suite('the start of a command')
 const GET = ['get', 'namespace', 'default', '-o', 'name']
 let server: TestServer
 let launcher: string
+let loadedByGet: Usage
 
 async function run(argv: readonly string[], variables: Record<string, string> = {}): Promise<Finished> {
   const env = { KUBECONFIG: server.kubeconfig, HOME: '/nonexistent', FLOTILLA_DEBUG: '1', ...variables }
@@ -30,6 +32,9 @@ async function run(argv: readonly string[], variables: Record<string, string> = 
 test.before(async () => {
   server = await startTestServer()
   launcher = await createLauncher(dirname(BUNDLE), process.env.PACKAGE_NODE)
+  const { program, env, read } = createRecorder()
+  await run([...program, ...GET], env)
+  loadedByGet = read()
 })
 test.after(() => server[Symbol.asyncDispose]())
 
@@ -41,14 +46,15 @@ test('every command starts from the code cache', async () => {
   }
 })
 
-test('the code cache omits the modules of daemons, and none that a command loads', async () => {
-  const { paths, daemonOnly } = openModuleFile(dirname(BUNDLE))
-  const omitted = new Set(daemonOnly.map((id) => paths[id]))
-  assert.ok(omitted.has('packages/jsonpatch.js'))
-  const { program, env, read } = createRecorder()
-  await run([...program, ...GET], env)
+test('the code cache omits the modules of daemons, and none that get loads', async () => {
+  // Only the version of Node.js that wrote a cache opens it.
+  const modules = openModuleFile(join(await createLauncher(dirname(BUNDLE)), '../dist'))
+  const readBytecode = openCodeCache(modules)
+  assert.ok(readBytecode)
+  const omitted = modules.paths.filter((_, id) => !readBytecode(id, modules.readSource(id)))
+  assert.ok(omitted.includes('packages/jsonpatch.js'))
   assert.equal(
-    read().modules.filter((path) => omitted.has(path)),
+    loadedByGet.modules.filter((path) => omitted.includes(path)),
     [],
   )
 })
@@ -59,14 +65,12 @@ test('completion and help know all commands', async () => {
   assert.match((await run([launcher, 'version'])).stdout, /server/i)
 })
 
-test('get evaluates only the packages that it needs', async () => {
-  const { program, env, read } = createRecorder()
-  await run([...program, ...GET], env)
-  const packages = read().modules.flatMap((path) => /^packages\/(?!chunk-)(.+)\.js$/.exec(path)?.[1] ?? [])
+test('get evaluates only the packages that it needs', () => {
+  const packages = loadedByGet.modules.flatMap((path) => /^packages\/(?!chunk-)(.+)\.js$/.exec(path)?.[1] ?? [])
   // yaml maintains the list of servers in a user's kubeconfig.
   const others = packages.filter((name) => name !== 'yaml')
   assert.equal(others.toSorted(), ['@kubernetes+client-node', 'commander', 'undici'])
-  const protocols = read().builtins.filter((name) => /^NativeModule (?:tls|http2)$/.test(name))
+  const protocols = loadedByGet.builtins.filter((name) => /^NativeModule (?:tls|http2)$/.test(name))
   assert.equal(protocols, ['NativeModule tls'])
 })
 
