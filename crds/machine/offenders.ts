@@ -22,3 +22,8 @@ export type Offender = z.output<typeof Offender>
 export function formatUse({ resource, used }: Pick<Offender, 'resource' | 'used'>): string {
   return resource === 'memory' || resource === 'disk' ? `${used} of ${resource}` : `${used} ${resource}`
 }
+
+/** The writer can be a database, and deleting its log to free space would destroy it. */
+export function adviseFreeingSpace(commands: string): string {
+  return `enlarge the disk, or delete files that you can spare, but never a database's: run ${commands}`
+}

@@ -195,10 +195,12 @@ step('a pod that fills its claim is stopped in place and named, and the others k
   for (const app of ['db', 'web']) await waitForPod(app, isReady)
   bystanders = await listBystanders()
   await deploy('uploads', writeOnce('/data', UPLOAD), true)
-  assert.match(findHold(await waitForPod('uploads', findHold)) ?? '', 'the claim uploads')
+  assert.match(findHold(await waitForPod('uploads', findHold)) ?? '', /the claim uploads.*never a database's/)
   await waitForPressure('True')
   for (const user of [product, tenant])
-    await waitFor('status names the writer', async () => /uploads.*of disk on m1/s.test(await run(['status'], user)))
+    await waitFor('status names the writer', async () =>
+      /uploads.*of disk on m1.*never a database's/s.test(await run(['status'], user)),
+    )
   await waitFor('why names the claim', async () =>
     /volume delete-files pvc\/uploads/.test(await run(['why', 'deployment/shop/uploads'], tenant)),
   )

@@ -6,7 +6,7 @@ import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import { isComposeObject, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { templateOf } from '../../../crds/kubernetes/pod/template.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
-import { formatUse, type Offender } from '../../../crds/machine/offenders.ts'
+import { adviseFreeingSpace, formatUse, type Offender } from '../../../crds/machine/offenders.ts'
 import { findTopOwner } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import type { Warning } from './result.ts'
@@ -78,9 +78,9 @@ function advise(subject: PartialObject, offender: Offender, machine: string): st
 function adviseOnDisk(subject: PartialObject, { action, claim, directory }: Offender, machine: string): string {
   if (claim !== undefined) {
     const target = `pvc/${claim} -n ${subject.metadata.namespace}`
-    return `to free space, run "flotilla volume files ${target}" and "flotilla volume delete-files ${target} FILE"`
+    return adviseFreeingSpace(`"flotilla volume files ${target}" and "flotilla volume delete-files ${target} FILE"`)
   }
-  if (directory !== undefined) return `to free space, run "flotilla exec ${machine} -- rm -r ${directory}/FILE"`
+  if (directory !== undefined) return adviseFreeingSpace(`"flotilla exec ${machine} -- rm -r ${directory}/FILE"`)
   if (action === 'Stopped') return `for the commands that free space, run: flotilla why ${formatTarget(subject)}`
   if (!isLimitable(subject)) return 'find out why it writes so much outside its volumes'
   return `to set a limit, run: ${formatLimit(subject, '--ephemeral-storage 1Gi')}`

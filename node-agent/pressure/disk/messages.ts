@@ -1,4 +1,5 @@
 /** Tells the owner of a stopped writer what it wrote to, and how to free space. Pure. */
+import { adviseFreeingSpace } from '../../../crds/machine/offenders.ts'
 import { formatAmount } from '../../pods/pressure/thresholds.ts'
 import type { Subject } from '../subjects.ts'
 import type { Target } from './locations.ts'
@@ -12,15 +13,15 @@ export function describeHold(subject: Subject, location: Target, level: Level, m
   const { claim, path } = location
   const needed = `${formatDiskAmount(level, recoveryLevel(level))}${level.resource === 'inodes' ? ' inodes' : ''}`
   const cause = `stopped, because it was filling the disk through ${claim ? `the claim ${claim}` : path}`
-  const remedy = adviseOnFiles(subject, location, machineName)
-  return `${cause}; it starts again when ${needed} are free. To free space, run ${remedy}`
+  const remedy = adviseFreeingSpace(formatCommands(subject, location, machineName))
+  return `${cause}; it starts again when ${needed} are free; ${remedy}`
 }
 
-function adviseOnFiles(subject: Subject, { type, path, claim }: Target, machineName: string): string {
+function formatCommands(subject: Subject, { type, path, claim }: Target, machineName: string): string {
   const onMachine = `flotilla exec ${machineName} --`
   if (type === 'journal') return `"${onMachine} journalctl --rotate --vacuum-size=100M"`
   // A single file may be a database, so the suggested command does not name it.
-  if (type === 'file') return `"${onMachine} rm FILE" for files that you do not need`
+  if (type === 'file') return `"${onMachine} rm FILE"`
   const asAdministrator = `"${onMachine} rm -r ${path}/FILE"`
   if ('unit' in subject || claim === undefined) return asAdministrator
   const target = `pvc/${claim} -n ${subject.pod.metadata.namespace}`
