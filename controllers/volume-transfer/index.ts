@@ -2,7 +2,7 @@
 
 import { UNIT_BACKUP_NAMESPACE, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
-import { PersistentVolume, type PersistentVolumeClaim, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import { PersistentVolume, type PersistentVolumeClaim, Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { claimNamespaceOf, heldBy } from '../../crds/machine/volume-directories.ts'
 import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -110,12 +110,20 @@ function advance(sources: Sources): Reconcile {
     const transfer = sources.transfers.get(key)
     if (transfer === undefined) return DONE
     const cached = observe(namespaceOf(transfer) ?? '', sources, signal)
-    const context = transfer.status?.phase ? cached : await observeForAdmission(cached)
+    const context = await refresh(transfer, cached)
     const latest = findTransfer(transfer.metadata.uid, context.observed)
     const step = latest && plan(latest, context.observed)
     if (step) await apply(step, context)
     return { requeueAfterMs: step ? POLL_MS : FINISHED_POLL_MS }
   }
+}
+
+/** Replaces the caches whose lag would make the transfer's next write unsafe. */
+async function refresh(transfer: Transfer, cached: Context): Promise<Context> {
+  if (!transfer.status?.phase) return await observeForAdmission(cached)
+  if (transfer.spec.unitName || isFinished(transfer)) return cached
+  const step = plan(transfer, cached.observed)
+  return step === undefined || step.do === 'wait' ? cached : await observePods(cached)
 }
 
 /** Ends the holds that have outlived their transfers. */
@@ -175,4 +183,13 @@ async function observeForAdmission(context: Context): Promise<Context> {
   const backups = hasRestore ? (await client.list(VolumeBackup, call)).items : []
   const getBackup: Observed['getBackup'] = (name) => backups.find(({ metadata }) => metadata.name === name)
   return { ...context, observed: { ...context.observed, transfers, getBackup, listBackups: () => backups } }
+}
+
+/** Reads the pods from the server, because one that the cache shows as unscheduled, or lacks, may already be writing. */
+async function observePods(context: Context): Promise<Context> {
+  const { client, call } = context
+  const { items: pods } = await client.list(Pod, call)
+  const listClaimPods: Observed['listClaimPods'] = (name = '') =>
+    pods.filter((pod) => claimKeysOf(pod).includes(`${call.namespace}/${name}`))
+  return { ...context, observed: { ...context.observed, listClaimPods } }
 }

@@ -73,6 +73,8 @@ export class SimulatedDispatcher {
     const socket = idleSockets.pop() ?? new ServerSocket(this.#certificate)
     const toServer = new Channel(this.#network, client, endpoint.process)
     const toClient = new Channel(this.#network, endpoint.process, client)
+    const [path, query] = request.path.split('?')
+    if (new URLSearchParams(query).has('watch')) toClient.watch = `${client.name} ${path}`
     let isOpen = true
 
     const close = (): void => {

@@ -8,6 +8,8 @@ const DELAY = { usualMs: 4, longMs: 300, longShare: 0.02 }
 export class Network {
   /** The names of the hosts that are cut off from all others. */
   readonly isolated = new Set<string>()
+  /** The watches whose events are held back, each as the name of a process and a path. */
+  readonly stalledWatches = new Set<string>()
 
   connects(...ends: readonly SimulatedProcess[]): boolean {
     return ends.every(({ disk }) => !this.isolated.has(disk.hostName))
@@ -20,6 +22,8 @@ export class Channel {
   readonly #sender: SimulatedProcess
   readonly #receiver: SimulatedProcess
   readonly #pending: (() => void)[] = []
+  /** If set, this channel carries the events of that watch. */
+  watch: string | undefined
 
   constructor(network: Network, sender: SimulatedProcess, receiver: SimulatedProcess) {
     this.#network = network
@@ -46,7 +50,8 @@ export class Channel {
 
   #deliver(): void {
     if (this.#pending.length === 0) return
-    if (this.#network.connects(this.#sender, this.#receiver)) {
+    const isStalled = this.watch !== undefined && this.#network.stalledWatches.has(this.watch)
+    if (!isStalled && this.#network.connects(this.#sender, this.#receiver)) {
       for (const message of this.#pending.splice(0)) message()
     } else {
       this.#receiver.post(RETRANSMIT_MS, () => this.#deliver())

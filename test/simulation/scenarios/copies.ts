@@ -19,6 +19,7 @@ import {
 import { eventually } from '../operator/waits.ts'
 import { elapse } from '../runtime/kernel.ts'
 import {
+  describeProcesses,
   expectRunning,
   expectStored,
   loseDirectory,
@@ -254,6 +255,24 @@ async function restoreServer(workload: Stateful): Promise<void> {
   await expectStored(workload, 'm1: old', 'm2: new')
 }
 
+/** The controllers' cache still shows the pod as unscheduled when its claim is reset. */
+async function resetBehindCache(operator: Operator): Promise<void> {
+  const { stalledWatches } = operator.fleet.network
+  const workload = new ClaimWorkload(operator)
+  await startOnFirstMachine(workload)
+  await stop(workload)
+  await operator.cordon('m1')
+  await workload.scale(1)
+  await expectUnschedulable(workload)
+  stalledWatches.add('controllers /api/v1/pods')
+  await operator.uncordon('m1')
+  await expectRunning(workload, 'm1: old')
+  await transfer(workload, { empty: true, machineName: 'm2' })
+  assert.deepEqual(describeProcesses(workload), [])
+  stalledWatches.clear()
+  await expectRunning(workload, 'm2: empty')
+}
+
 export const COPY_SCENARIOS: readonly Scenario[] = [
   ...forEachKind({ name: 'copies/drain' }, drain),
   { name: 'copies/deleted-in-use', play: deleteInUse },
@@ -266,5 +285,6 @@ export const COPY_SCENARIOS: readonly Scenario[] = [
   ...forEachKind({ name: 'copies/expiry' }, expireSource),
   { name: 'copies/shared-state', play: restoreSharedState },
   { name: 'copies/interrupted-restore', play: interruptRestore },
+  { name: 'copies/stale-cache', play: resetBehindCache },
   ...forEachKind({ name: 'copies/restored-server' }, restoreServer),
 ]
