@@ -1,7 +1,7 @@
 /** Keeps the users of a namespace from reverting to, or discarding, the data of an earlier namespace of the same name. */
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
-import { DataCopy, Namespace, PersistentVolume, VolumeTransfer } from '../../crds/index.ts'
+import { DataCopy, Namespace, PersistentVolume, PersistentVolumeClaim, VolumeTransfer } from '../../crds/index.ts'
 import { NAMESPACE_UID } from '../../crds/keys/volumes.ts'
 import type { ApiObject, Author, Kind } from '../../crds/kind/kind.ts'
 import { type Copy, formatDiscardCommand, formatRevertCommand } from '../../lib/domain/data-copies/copies.ts'
@@ -39,6 +39,21 @@ export function formerNamespaceAdmission({ registry, authorizer }: PluginContext
         ? checkDiscard(object as Copy, previous as Copy, author)
         : checkRevert(object as VolumeTransfer, author)
       if (refusal) throw rejection(kind, object, refusal)
+    },
+  }
+}
+
+/** The controller would record the UID only later, and a claim can be deleted before that. */
+export function volumeNamespaceStamp(registry: Registry): AdmissionPlugin {
+  return {
+    handles: (kind, { operation }) => kind.key === PersistentVolume.key && operation === 'CREATE',
+    stamp: (object) => {
+      const { metadata, spec } = object as PersistentVolume
+      const { namespace, name, uid } = spec.claimRef ?? {}
+      const claim = find(registry, PersistentVolumeClaim, namespace, name)
+      if (claim === undefined || claim.metadata.uid !== uid) return
+      const namespaceUID = find(registry, Namespace, undefined, namespace)?.metadata.uid
+      if (namespaceUID) metadata.annotations = { ...metadata.annotations, [NAMESPACE_UID]: namespaceUID }
     },
   }
 }

@@ -12,7 +12,7 @@ import { discardAdmission } from './discards.ts'
 import { dnsKeyProtection } from './dns-keys.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
-import { formerNamespaceAdmission } from './former-namespaces.ts'
+import { formerNamespaceAdmission, volumeNamespaceStamp } from './former-namespaces.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
 import { adoptedHostWarnings, ingressHostProtection } from './ingress-hosts.ts'
 import { ingressClassWarnings, ingressExclusionWarnings } from './ingress-settings.ts'
@@ -93,6 +93,7 @@ export async function startAdmission(
     scheduleWarnings(registry),
     backupWarnings(registry),
     formerNamespaceAdmission(context),
+    volumeNamespaceStamp(registry),
     discardAdmission(registry),
     unitPortWarnings(registry),
     UNIT_LIMIT_WARNINGS,

@@ -73,7 +73,7 @@ export function declareVolumeKeys(): KeyDeclaration[] {
     ),
     annotation(
       NAMESPACE_UID,
-      { on: ['PersistentVolume'], writers: ['controller'], value: 'uid', undo: 'keep' },
+      { on: ['PersistentVolume'], writers: ['server', 'controller'], value: 'uid', undo: 'keep' },
       'The namespace in which the volume was last bound, because a later one may have the same name.',
     ),
     annotation(
