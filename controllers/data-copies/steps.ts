@@ -44,11 +44,22 @@ export function nextGeneration({ copies }: Observed): number {
   return Math.max(0, ...known) + 1
 }
 
+/**
+ * A restored server completes a switchover again, although a later transfer may have set its copy aside. That copy keeps
+ * the generation that it had, so that it does not outrank its successor.
+ */
+function chooseGeneration(copy: Copy, transfer: Transfer | undefined, observed: Observed): number {
+  const { installedBy, suffix, generation = 0 } = copy.status?.report ?? {}
+  const isOutdated = transfer !== undefined && installedBy === transfer.metadata.uid && suffix !== undefined
+  const isUnrecorded = observed.copies.every((other) => generationOf(other) < generation)
+  return isOutdated && isUnrecorded ? generation : nextGeneration(observed)
+}
+
 /** The status that makes the copy current. `cause` is a transfer, or an operation that has none. */
 export function buildCurrentStatus(copy: Copy, cause: Transfer | Operation, observed: Observed): CopyStatus {
   const transfer = typeof cause === 'string' ? undefined : cause
   const operation = typeof cause === 'string' ? cause : transferOperation(cause)
-  const generation = nextGeneration(observed)
+  const generation = chooseGeneration(copy, transfer, observed)
   const previous = findCurrent(observed.copies)
   const continued = operation === 'Move' ? previous?.status?.lineage : undefined
   const wasIntact = previous !== undefined && isAvailable(previous) && !isRolledBack(previous)

@@ -1,12 +1,14 @@
 /** The disks outrank a server that is restored from an older backup. */
 
-import { DataCopy, PersistentVolume, Pod, Unit } from '../../../crds/index.ts'
+import { DataCopy, PersistentVolume, Pod, Unit, VolumeTransfer } from '../../../crds/index.ts'
+import { hasInstalledState } from '../../../crds/machine/volume-transfer.ts'
 import { awaitConvergence } from '../invariants/convergence.ts'
 import { NAMESPACE } from '../operator/manifests.ts'
 import type { Operator } from '../operator/operator.ts'
 import { ClaimWorkload, UnitWorkload } from '../operator/stateful.ts'
 import { specPatch } from '../operator/user.ts'
-import { discard, revert, transfer, waitForKeptCopy } from '../operator/volumes.ts'
+import { discard, revert, startTransfer, transfer, waitForKeptCopy } from '../operator/volumes.ts'
+import { eventually } from '../operator/waits.ts'
 import { elapse } from '../runtime/kernel.ts'
 import { describeProcesses, expectRunning, moveAndWrite, startOnFirstMachine, stop, writeLabel } from './contents.ts'
 import {
@@ -127,6 +129,23 @@ async function awaitNewerClaim(operator: Operator): Promise<void> {
   await expectNoProblem(database)
 }
 
+/** The claim is newer than the backup, and the controllers have done nothing for it since its pod started. */
+async function revertUnrecordedClaim(operator: Operator): Promise<void> {
+  const { fleet } = operator
+  const backup = await fleet.server.storage.read()
+  const database = new ClaimWorkload(operator)
+  await operator.cordon('m2')
+  await database.apply()
+  await eventually('the start', () => database.tasks.length > 0, 1)
+  fleet.controllers.stop()
+  await writeLabel(database, 'old')
+  fleet.restoreServer(backup)
+  await expectUnknownData(database)
+  await revert(database)
+  await database.apply()
+  await expectRunning(database, 'm1: old')
+}
+
 /** A script deploys the application again before the machine with its data has reconnected. */
 async function applyBeforeReport(operator: Operator): Promise<void> {
   const { fleet } = operator
@@ -239,6 +258,28 @@ async function releaseFromUnawareHolder(operator: Operator): Promise<void> {
   await awaitConvergence(operator, OBSERVATION_MS)
 }
 
+/** The backup was taken during the switchover of a move, and the Unit has been reverted to its source since. */
+async function repeatSwitchover(operator: Operator): Promise<void> {
+  const { fleet, admin } = operator
+  const ledger = new UnitWorkload(operator)
+  await startOnFirstMachine(ledger)
+  const name = await startTransfer(ledger, { machineName: 'm2' })
+  await eventually('the state on m2', () => fleet.host('m2').disk.find(`/var/lib/${ledger.stateDirectory}`), 1)
+  fleet.controllers.stop()
+  const readMove = () => admin.get(VolumeTransfer, name, { namespace: ledger.owner.namespace })
+  await eventually('the report of m2', async () => hasInstalledState(await readMove()))
+  const backup = await fleet.server.storage.read()
+
+  fleet.controllers.start()
+  await awaitConvergence(operator)
+  await revert(ledger)
+  await writeLabel(ledger, 'reverted')
+  fleet.restoreServer(backup)
+  await elapse(OBSERVATION_MS)
+  await expectRunning(ledger, 'm1: reverted')
+  await expectNoProblem(ledger)
+}
+
 /** The backup was taken while the machine with the data was down. */
 async function reviveMachine(operator: Operator): Promise<void> {
   const { fleet } = operator
@@ -261,6 +302,7 @@ export const RESTORED_SERVER_SCENARIOS: readonly Scenario[] = [
   { name: 'restored-server/recreated-claim', play: followRecreatedClaim },
   { name: 'restored-server/terminating-claim', play: keepSuccessorOfDeletedClaim },
   { name: 'restored-server/newer-claim', play: awaitNewerClaim },
+  { name: 'restored-server/unrecorded-claim', play: revertUnrecordedClaim },
   { name: 'restored-server/early-apply', play: applyBeforeReport },
   { name: 'restored-server/discarded-claim', play: discardNewerClaim },
   { name: 'restored-server/newer-unit', play: reportNewerUnit },
@@ -268,4 +310,5 @@ export const RESTORED_SERVER_SCENARIOS: readonly Scenario[] = [
   { name: 'restored-server/unready-machine', play: reviveMachine },
   { name: 'restored-server/predecessor', play: rebindToPredecessor },
   { name: 'restored-server/unaware-holder', play: releaseFromUnawareHolder },
+  { name: 'restored-server/switchover', play: repeatSwitchover },
 ]
