@@ -4,6 +4,7 @@ import { DataCopy, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
 import { isFinished, type TransferStatus, transferOperation } from '../../../crds/machine/volume-transfer.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { type Copy, copiesOf, isKept } from '../../../lib/domain/data-copies/copies.ts'
+import type { Inode } from '../runtime/disk.ts'
 import { randomUUID } from '../substitutes/crypto.ts'
 import type { Stateful } from './stateful.ts'
 import { specPatch } from './user.ts'
@@ -75,6 +76,11 @@ export async function expire({ user, owner }: Stateful, copy: Copy): Promise<voi
   await user.patch(DataCopy, copy.metadata.name, specPatch({ keepUntil: '2020-01-01T00:00:00Z' }, owner.namespace))
 }
 
+export function findDirectory({ operator }: Stateful, { spec, status }: Copy): Inode | undefined {
+  const [path] = status?.report?.paths ?? []
+  return path === undefined ? undefined : operator.fleet.host(spec.machineName).disk.find(path)
+}
+
 export async function discard(
   workload: Stateful,
   copy: Copy,
@@ -82,8 +88,7 @@ export async function discard(
 ): Promise<'discarded' | 'refused'> {
   const { operator, user, owner } = workload
   const { name } = copy.metadata
-  const [path] = copy.status?.report?.paths ?? []
-  const directory = path && operator.fleet.host(copy.spec.machineName).disk.find(path)
+  const directory = findDirectory(workload, copy)
   if (directory) operator.fleet.data.releaseAbandonedRows(workload.name, directory, mode)
   try {
     await user.patch(DataCopy, name, specPatch({ discard: mode }, owner.namespace))

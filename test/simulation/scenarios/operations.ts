@@ -11,9 +11,18 @@ import type { Application, Operator } from '../operator/operator.ts'
 import type { ClaimWorkload, Stateful } from '../operator/stateful.ts'
 import { requestRestart, type UnitSet, type WebDeployment } from '../operator/stateless.ts'
 import { specPatch } from '../operator/user.ts'
-import { attemptTransfer, backUp, discard, expire, listRecords, startTransfer } from '../operator/volumes.ts'
+import {
+  attemptTransfer,
+  backUp,
+  discard,
+  expire,
+  findDirectory,
+  listRecords,
+  startTransfer,
+} from '../operator/volumes.ts'
 import { eventually, poll } from '../operator/waits.ts'
 import { elapse, kernel } from '../runtime/kernel.ts'
+import { expectProblem } from './reports.ts'
 
 /** The subjects that the seed has chosen for one step. */
 export interface Step {
@@ -28,8 +37,9 @@ export interface Step {
 
 export type Operations = Readonly<Record<string, (step: Step) => Promise<unknown>>>
 
+export const REJOIN = 'remove and rejoin'
 const DRAIN_TIMEOUT_MS = 40_000
-const REJOIN_MS = 40_000
+export const REJOIN_MS = 40_000
 
 export function pause(limitMs: number): Promise<void> {
   return elapse(kernel.random.below(limitMs))
@@ -130,7 +140,7 @@ export const MACHINE_OPERATIONS: Operations = {
     await pause(30_000)
     operator.fleet.reconnect(machine)
   },
-  async 'remove and rejoin'({ operator, machine }) {
+  async [REJOIN]({ operator, machine }) {
     operator.fleet.host(machine).powerOff()
     await pause(12_000)
     await operator.admin.delete(Machine, machine)
@@ -159,7 +169,19 @@ export async function recover(operator: Operator, database: ClaimWorkload): Prom
   await operator.admin.patch(BackupRepository, REPOSITORY_NAME, specPatch({ readOnly: false }))
   for (const workload of operator.workloads) await workload.apply()
   await elapse(30_000)
-  // A claim that waits is reverted as its problem advises. That must not rewind it.
-  const unknown = (await listRecords(database)).find(isUnknownData)
-  if (unknown && database.tasks.length === 0) await startTransfer(database, { copyName: unknown.metadata.name })
+  await resolveUnknownData(database)
+}
+
+/**
+ * A machine can have data of which the server has no history, as after a restore of the server or the return of a removed
+ * machine. That holds the claim at its next start, and must be a problem until then. Its advice must not rewind the claim.
+ */
+export async function resolveUnknownData(database: ClaimWorkload): Promise<void> {
+  const unknown = (await listRecords(database)).filter(isUnknownData)
+  if (unknown.length === 0) return
+  await expectProblem(database)
+  const [task] = database.tasks
+  const wanted = task ? unknown.find((copy) => findDirectory(database, copy) === task.directory) : unknown[0]
+  for (const copy of unknown) if (copy !== wanted) await discard(database, copy, 'Force')
+  if (wanted) await startTransfer(database, { copyName: wanted.metadata.name })
 }

@@ -6,8 +6,18 @@ import type { Operator } from '../operator/operator.ts'
 import { ClaimWorkload, UnitWorkload } from '../operator/stateful.ts'
 import { ExclusiveUnit, UnitSet, WebDeployment } from '../operator/stateless.ts'
 import { type Crash, RANDOM_SCENARIO, type Victim } from '../protocol.ts'
-import { kernel } from '../runtime/kernel.ts'
-import { MACHINE_OPERATIONS, type Operations, pause, recover, type Step, WORKLOAD_OPERATIONS } from './operations.ts'
+import { elapse, kernel } from '../runtime/kernel.ts'
+import {
+  MACHINE_OPERATIONS,
+  type Operations,
+  pause,
+  REJOIN,
+  REJOIN_MS,
+  recover,
+  resolveUnknownData,
+  type Step,
+  WORKLOAD_OPERATIONS,
+} from './operations.ts'
 import type { Scenario } from './scenario.ts'
 
 const STEPS = 6
@@ -26,11 +36,13 @@ function drawCrash(): Crash {
   return { victim, afterWrite: 1 + random.below(CRASH_WITHIN_WRITES) }
 }
 
-async function playOneOf(operations: Operations, step: Step): Promise<void> {
+/** Resolves with the name of the operation. */
+async function playOneOf(operations: Operations, step: Step): Promise<string> {
   const [name, operation] = kernel.random.pick(Object.entries(operations))
   await pause(2_000)
   kernel.record(`operation: ${name}`)
   await operation(step)
+  return name
 }
 
 async function play(operator: Operator): Promise<void> {
@@ -50,12 +62,15 @@ async function play(operator: Operator): Promise<void> {
     workload: random.pick(workloads),
     stateful: random.pick(withData),
   })
-  const operate = (): Promise<unknown> => {
+  const operate = async (): Promise<void> => {
     const step = drawStep()
     const groups = random.chance(SHARES.machineOperation)
       ? [WORKLOAD_OPERATIONS, MACHINE_OPERATIONS]
       : [WORKLOAD_OPERATIONS]
-    return Promise.all(groups.map((operations) => playOneOf(operations, step)))
+    const played = await Promise.all(groups.map((operations) => playOneOf(operations, step)))
+    if (!played.includes(REJOIN)) return
+    await elapse(REJOIN_MS)
+    await resolveUnknownData(named.database)
   }
   const backUpServer = async (): Promise<void> => {
     await pause(OPERATION_MS)
