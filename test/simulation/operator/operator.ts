@@ -27,6 +27,8 @@ export class Operator {
   /** Has the role `edit` in the namespace of the pods. */
   readonly tenant = connectUser('tenant')
   readonly workloads: Application[] = []
+  /** The names of the machines that the current step has removed. */
+  readonly removedMachines = new Set<string>()
 
   constructor(fleet: Fleet) {
     this.fleet = fleet

@@ -8,7 +8,7 @@ import { type Copy, isKept, isUnknownData } from '../../../lib/domain/data-copie
 import { findRevertObstacle } from '../../../lib/domain/data-copies/revert.ts'
 import { MACHINE_NAMES } from '../fleet/fleet.ts'
 import type { Application, Operator } from '../operator/operator.ts'
-import type { ClaimWorkload, Stateful } from '../operator/stateful.ts'
+import { type ClaimWorkload, type Stateful, UnitWorkload } from '../operator/stateful.ts'
 import { requestRestart, type UnitSet, type WebDeployment } from '../operator/stateless.ts'
 import { specPatch } from '../operator/user.ts'
 import {
@@ -37,7 +37,6 @@ export interface Step {
 
 export type Operations = Readonly<Record<string, (step: Step) => Promise<unknown>>>
 
-export const REJOIN = 'remove and rejoin'
 const DRAIN_TIMEOUT_MS = 40_000
 export const REJOIN_MS = 40_000
 
@@ -74,9 +73,15 @@ export const WORKLOAD_OPERATIONS: Operations = {
   'roll out': ({ workload }) => workload.rollOut(),
   restart: ({ set }) => requestRestart(set).catch(ignoreApiError(409)),
   evict: ({ web }) => web.evictAll(),
-  async 'delete and recreate'({ workload }) {
+  async 'delete and recreate'({ operator, workload }) {
     await workload.delete()
     await pause(3_000)
+    // A Unit starts over if both it and the machine with its state were deleted. That state must still not be erased.
+    const { data } = operator.fleet
+    const isOnRemovedMachine = data
+      .listCopies(workload.name)
+      .some(({ host }) => operator.removedMachines.has(host.name))
+    if (workload instanceof UnitWorkload && isOnRemovedMachine) data.historyOf(workload.name).allowedRewinds += 1
     await workload.apply()
   },
   async 'stop and start'({ stateful }) {
@@ -140,9 +145,10 @@ export const MACHINE_OPERATIONS: Operations = {
     await pause(30_000)
     operator.fleet.reconnect(machine)
   },
-  async [REJOIN]({ operator, machine }) {
+  async 'remove and rejoin'({ operator, machine }) {
     operator.fleet.host(machine).powerOff()
     await pause(12_000)
+    operator.removedMachines.add(machine)
     await operator.admin.delete(Machine, machine)
     await eventually(
       `the removal of ${machine}`,

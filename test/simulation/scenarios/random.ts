@@ -11,7 +11,6 @@ import {
   MACHINE_OPERATIONS,
   type Operations,
   pause,
-  REJOIN,
   REJOIN_MS,
   recover,
   resolveUnknownData,
@@ -36,13 +35,11 @@ function drawCrash(): Crash {
   return { victim, afterWrite: 1 + random.below(CRASH_WITHIN_WRITES) }
 }
 
-/** Resolves with the name of the operation. */
-async function playOneOf(operations: Operations, step: Step): Promise<string> {
+async function playOneOf(operations: Operations, step: Step): Promise<void> {
   const [name, operation] = kernel.random.pick(Object.entries(operations))
   await pause(2_000)
   kernel.record(`operation: ${name}`)
   await operation(step)
-  return name
 }
 
 async function play(operator: Operator): Promise<void> {
@@ -67,8 +64,9 @@ async function play(operator: Operator): Promise<void> {
     const groups = random.chance(SHARES.machineOperation)
       ? [WORKLOAD_OPERATIONS, MACHINE_OPERATIONS]
       : [WORKLOAD_OPERATIONS]
-    const played = await Promise.all(groups.map((operations) => playOneOf(operations, step)))
-    if (!played.includes(REJOIN)) return
+    await Promise.all(groups.map((operations) => playOneOf(operations, step)))
+    if (operator.removedMachines.size === 0) return
+    operator.removedMachines.clear()
     await elapse(REJOIN_MS)
     await resolveUnknownData(named.database)
   }
